@@ -50,3 +50,10 @@ fn a_replacement_also_ends_the_key_of_an_open_rotation() {
         says OK openssl verify -CAfile third/ca.pem third/cert.pem",
     );
 }
+
+#[test]
+fn cas_that_have_ended_are_renewed() {
+    require_nodes();
+    let script = muster_testkit::guide::scripts(&["certificates/renewal"]);
+    Lab::new().run(&format!("export PYTHONPATH={}/../../python\n{script}", env!("CARGO_MANIFEST_DIR")));
+}
