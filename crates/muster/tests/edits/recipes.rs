@@ -68,7 +68,8 @@ fn assert_fails_only_as_known(recipe: &str, release: &str, scenarios: &str) {
     export.arg(sandbox.root());
     Running::start(export).wait().success();
 
-    let line = format!("recipe test {recipe} --only {scenarios} --from ../recipes/{recipe} --json");
+    let from = if scenarios.contains("upgrade") { format!(" --from ../recipes/{recipe}") } else { String::new() };
+    let line = format!("recipe test {recipe} --only {scenarios}{from} --json");
     let output = sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(Duration::from_mins(45));
     let report = output.json();
     assert_eq!(items(&report["scenarios"]).count(), 1 + scenarios.split(',').count(), "{output}");
