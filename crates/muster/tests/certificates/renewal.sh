@@ -18,7 +18,7 @@ echo '{ cluster: shop, groups: { web: { count: 1..2 } } }' >cluster.yaml
 muster up
 muster operator add first
 end_cas
-muster operator add eva --json >operator
+muster operator add eva --json >eva.json
 muster scale web=2
 muster exec @web -- true
 
@@ -28,7 +28,7 @@ until [ -s serving ]; do kill -0 $!; sleep 0.1; done
 python3 -B - <<'END'
 import json, muster
 
-serving, operator = json.loads(open("serving").readline()), json.load(open("operator"))
+serving, operator = json.loads(open("serving").readline()), json.load(open("eva.json"))
 client = muster.connect(server="https://" + serving["address"], fingerprint=operator["fingerprint"], token=operator["token"])
 assert len(client.clusters()) == 1
 END
