@@ -271,7 +271,11 @@ fn a_ca_and_a_self_signed_certificate_identify_no_peer() {
 #[test]
 fn a_renewed_ca_outlasts_its_first_certificate_and_accepts_what_a_backup_signs() {
     let documents = Documents::in_memory();
-    let (backup, mut authority) = (open(&documents).unwrap(), open(&documents).unwrap());
+    let (mut authority, copy) = (open(&documents).unwrap(), Documents::in_memory());
+    for name in ["ca.key", "ca.crt"] {
+        copy.put(name, documents.text(name).unwrap().unwrap()).unwrap();
+    }
+    let mut backup = open(&copy).unwrap();
     let in_years = |years: i64| Timestamp::now() + SignedDuration::from_hours(years * 365 * 24);
     authority.renew_if_due(in_years(7)).unwrap();
     assert_eq!(authority.renewed_pem(), backup.ca_pem());
@@ -279,6 +283,8 @@ fn a_renewed_ca_outlasts_its_first_certificate_and_accepts_what_a_backup_signs()
     assert!(authority.not_after() > in_years(18));
     assert_eq!(open(&documents).unwrap().ca_pem(), backup.ca_pem());
 
+    // As when it is opened at that time.
+    backup.renew_if_due(in_years(12)).unwrap();
     let operator = backup.operator_at("owner", in_years(12)).unwrap();
     let is_accepted_with = |ca: &str| {
         let script = r#"openssl verify -attime "$0" -CAfile <(echo "$1") <(echo "$2")"#;

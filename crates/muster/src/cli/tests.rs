@@ -62,7 +62,7 @@ fn the_cluster_file_is_named_only_once() {
 }
 
 #[test]
-fn the_help_lists_at_most_45_commands() {
+fn the_help_lists_at_most_48_commands() {
     definition().debug_assert();
-    assert!(definition().get_subcommands().filter(|command| !command.is_hide_set()).count() <= 47);
+    assert!(definition().get_subcommands().filter(|command| !command.is_hide_set()).count() <= 48);
 }

@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 61] = [
+const COMMANDS: [(&str, &str); 62] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -27,6 +27,7 @@ const COMMANDS: [(&str, &str); 61] = [
     ("ca-ls", "ca ls"),
     ("ca-show", "ca show lab"),
     ("ca-verify", "ca verify lab www/cert.pem"),
+    ("access-allow", "access show alice"),
     ("context-ls", "context ls"),
     ("copy", "copy cluster.yaml web-1:/tmp/"),
     ("doctor", "doctor"),

@@ -65,7 +65,7 @@ fn each_route_takes_the_permission_that_the_document_names() {
         let words = ["--cacert", utf8(&authority), "-X", &method.to_uppercase(), "-H", &header, "-m", "60", "-D", "-"];
         curl(&words, &format!("https://{}{}", serving.address, fill(path)))
     };
-    let is_public = |path: &str| ["/health", "/api/v1/ca"].contains(&path);
+    let is_public = |path: &str| ["/health", "/api/v1/ca", "/api/v1/ca/renewed"].contains(&path);
     for (path, operations) in paths.iter().filter(|(path, _)| is_public(path)) {
         assert_eq!((ask("get", path, "nobody").0.as_str(), &operations["get"]["security"]), ("200", &json!([])));
     }
