@@ -59,7 +59,6 @@ features:
       /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2 }
       /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service }
 starts: "{{ (['haproxy'] if vars.replicated else []) + ['kubelet'] }}"
-on_remove: { source: remove.sh }
 units:
   containerd:
   kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }
