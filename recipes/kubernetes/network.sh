@@ -42,3 +42,5 @@ cat > /etc/cni/pods.new <<END
   { "type": "portmap", "capabilities": { "portMappings": true } } ] }
 END
 mv /etc/cni/pods.new /etc/cni/net.d/10-pods.conflist
+# containerd does not notice a file that is only moved into its folder.
+echo >> /etc/cni/net.d/10-pods.conflist

@@ -47,6 +47,7 @@ files:
   /usr/local/lib/kubernetes/install: { source: install.sh, mode: "0755" }
   /usr/local/lib/kubernetes/images: { source: images.sh, mode: "0755" }
   /usr/local/lib/kubernetes/network: { source: network.sh, mode: "0755" }
+  /usr/local/lib/kubernetes/stop: { source: stop.sh, mode: "0755" }
   /usr/local/lib/kubernetes/kubelet: { source: kubelet.sh, mode: "0755" }
   /etc/systemd/system/kubernetes-network.service: { source: network.service }
   /etc/systemd/system/kubelet.service: { source: kubelet.service }
