@@ -9,6 +9,7 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -125,7 +126,11 @@ class TlsConnection(Connection):
         self._tls: ssl.SSLContext | None = None
 
     def _open(self) -> http.client.HTTPConnection:
-        self._tls = self._tls or self._trusting_context()
+        if self._tls is not None:
+            # The CA may have been renewed or replaced since.
+            with suppress(ssl.SSLCertVerificationError):
+                return self._connect(self._tls)
+        self._tls = self._trusting_context()
         return self._connect(self._tls)
 
     def _connect(self, context: ssl.SSLContext) -> http.client.HTTPConnection:

@@ -33,13 +33,14 @@ certificates:
     # OpenVPN reads the revocation list only for new sessions.
     reload: systemctl try-restart muster-openvpn
 
-packages: [openvpn, nftables]
+packages: [openvpn, nftables, openssl]
 ports: ["{{ vars.port }}"]
 files:
   /etc/openvpn/muster/server.conf: { template: server.conf.j2, mode: "0600" }
   /etc/openvpn/muster/client.settings: { template: client.settings.j2, mode: "0600" }
   /etc/openvpn/muster/clients/DEFAULT: { template: routes.j2 }
   /etc/openvpn/muster/rules.nft: { template: rules.nft.j2, validate: 'nft --check --file "$MUSTER_FILE"' }
+  /etc/openvpn/muster/check-issuer: { source: check-issuer.sh, mode: "0755" }
   /etc/openvpn/muster/rules: { source: built-in/baseline/rules.sh, mode: "0755" }
   /etc/systemd/system/nftables.service.d/muster-openvpn.conf: { source: built-in/baseline/nftables.conf }
   /etc/systemd/system/muster-openvpn.service: { source: openvpn.service }

@@ -12,6 +12,7 @@ import { Caller, useCaller } from "./caller";
 import { Dialogs } from "./parts/action";
 import { Failure, Heading } from "./parts/basics";
 import { isName, route, setQuery } from "./route";
+import { Access } from "./views/access";
 import { Audit } from "./views/audit";
 import { Authorities, Authority } from "./views/authorities";
 import { ClusterView } from "./views/cluster";
@@ -31,6 +32,7 @@ const SECTIONS = {
   operations: "Operations",
   transfers: "Transfers",
   certificates: "Certificates",
+  access: "Access",
   state: "State",
   audit: "Audit log",
 };
@@ -54,6 +56,8 @@ function View({ parts }: { parts: string[] }) {
       return <Transfers />;
     case "certificates":
       return name ? <Authority name={name} key={name} /> : <Authorities />;
+    case "access":
+      return <Access />;
     case "state":
       return <State />;
     case "audit":
@@ -70,7 +74,7 @@ function applyTheme() {
 function Header({ health, signOut }: { health: Api["Health"]; signOut(): void }) {
   const [current = "clusters"] = route().parts;
   const { isAdmin, isOwner, mayOperate } = useCaller();
-  const isHidden: Record<string, boolean> = { transfers: !isAdmin, operations: !mayOperate };
+  const isHidden: Record<string, boolean> = { transfers: !isAdmin, access: !isAdmin, operations: !mayOperate };
   const sections = Object.entries(SECTIONS).filter(([section]) => !isHidden[section]);
   return (
     <header class="top">

@@ -72,6 +72,12 @@ export async function markupStaysText({ page, dialog }) {
     // The other steps inspect the remaining views.
     if (/^clusters$|table|console|events|queues|schedules|audit/.test(view)) await inspect(page);
   }
+  await muster("operator", "add", "ada-phone", "--role", "read");
+  await go(page, "access");
+  await page.getByLabel("Person").fill("ada");
+  await press(page, "Search");
+  await see(page, "ada-phone");
+  await inspect(page);
   await go(page, "clusters/markup/nodes/check-1");
   await press(page, "Run command");
   await page.keyboard.type("cat /broken\n");

@@ -70,15 +70,20 @@ impl Subject {
         self.parts().flat_map(attributes).map(part).collect()
     }
 
-    /// The names under which OpenSSL looks for a CA in a folder: since version 1.0, and before.
-    pub(crate) fn hashes(&self) -> [String; 2] {
-        let canonical = self.parts().flat_map(|part| {
+    /// An encoding in which equal names have equal bytes.
+    pub(crate) fn canonical(&self) -> Vec<u8> {
+        let parts = self.parts().flat_map(|part| {
             let plain = |text: &str| text.split_ascii_whitespace().collect::<Vec<_>>().join(" ").to_ascii_lowercase();
             let mut all: Vec<Vec<u8>> = attributes(part).map(|(oid, text)| attribute(oid, &plain(&text))).collect();
             all.sort();
             der::encode(SET, &all.concat())
         });
-        let current = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &canonical.collect::<Vec<u8>>());
+        parts.collect()
+    }
+
+    /// The names under which OpenSSL looks for a CA in a folder: since version 1.0, and before.
+    pub(crate) fn hashes(&self) -> [String; 2] {
+        let current = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &self.canonical());
         let old = md5::Md5::digest(&self.0);
         [current.as_ref(), &old[..]].map(|hash| hex::encode([hash[3], hash[2], hash[1], hash[0]]))
     }

@@ -25,6 +25,9 @@ pub struct Config {
     /// When the hub drops these people by itself. Agents before version 0.4 ignore this, which their digest shows.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expiries: BTreeMap<PublicKey, Timestamp>,
+    /// The VPN is being removed, so these settings do not bring a node back into it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ending: bool,
 }
 
 /// What cannot change without a restart of the tunnel.

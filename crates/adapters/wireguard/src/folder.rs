@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use muster_stdx::{Backoff, FileLock, LockMode, create_private_dir, write_atomic};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -117,12 +119,22 @@ impl Folder {
                 return remove_own(&self.marker()).await;
             }
             // It ends without an answer.
-            self.ask(STOP).await.ok();
+            if self.ask(STOP).await.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+                self.kill().await;
+            }
             if !backoff.wait().await {
                 return Err(TunnelError::Stuck);
             }
         }
         Ok(())
+    }
+
+    async fn kill(&self) {
+        let listener = UnixStream::connect(self.socket()).await.and_then(|stream| stream.peer_cred());
+        // The id is zero for a process in another namespace.
+        if let Some(pid) = listener.ok().and_then(|it| it.pid()).filter(|pid| *pid > 1) {
+            kill(Pid::from_raw(pid), Signal::SIGKILL).ok();
+        }
     }
 
     async fn ask(&self, request: u8) -> io::Result<Status> {

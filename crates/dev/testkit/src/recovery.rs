@@ -9,8 +9,8 @@ use nix::unistd::Pid;
 
 use crate::{PATIENCE, Sandbox, wait_for};
 
-/// Creates the cluster in `cluster.yaml`, loses its state, restores a backup under another path, and uses and removes the
-/// cluster from there. The caller then checks without the program that its provider has nothing left.
+/// Creates the cluster in `cluster.yaml`, loses its state, restores a backup under another path, and from there replaces
+/// its keys, uses it and removes it. The caller then checks without the program that its provider has nothing left.
 pub fn survives_the_loss_of_its_state(sandbox: &Sandbox) {
     let muster = |line: &str| sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(4 * PATIENCE).success();
     let created = muster("up --yes --json").json();
@@ -41,6 +41,7 @@ pub fn survives_the_loss_of_its_state(sandbox: &Sandbox) {
         }
         muster("start");
     }
+    muster("access rotate --yes");
     muster("plan --detailed-exitcode");
     muster("exec * -- rmdir /etc/from-before");
     muster("down --yes");

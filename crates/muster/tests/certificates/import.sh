@@ -18,7 +18,7 @@ both_say() { # valid|invalid CA FILE
     local ours=valid theirs=valid
     muster ca export "$2" --out trust
     muster ca verify "$2" "$3" || ours=invalid
-    openssl verify -crl_check_all -no-CAfile -no-CAstore -CApath trust "$3" || theirs=invalid
+    openssl verify -crl_check_all -no-CAfile -no-CAstore -CApath trust -untrusted "$3" "$3" || theirs=invalid
     [ "$ours $theirs" = "$1 $1" ] || { echo "$3 of $2: Muster says $ours, and OpenSSL $theirs" >&2; return 1; }
 }
 
@@ -33,6 +33,8 @@ while IFS=, read -r key signature; do
     muster ca import $ca --cert $ca.pem --key $ca.key --crl $ca.crl
     both_say valid $ca good.pem
     both_say invalid $ca gone.pem
+    openssl x509 -in good.pem -outform der | LC_ALL=C sed s/good/evil/ | openssl x509 -inform der -out edited.pem
+    both_say invalid $ca edited.pem
     # shellcheck disable=SC2086
     openssl req -new -key $ca.key -subj /CN=eva $signature -out request
     muster ca sign $ca request --user eva >signed.pem
@@ -44,6 +46,8 @@ ec -pkeyopt ec_paramgen_curve:P-521,-sha512
 ed25519,
 rsa:2048,-sha1
 rsa:2048,-sha384 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest
+rsa:2048,-sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
+rsa:2049,-sha512 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:0
 END
 
 new root "$P256"
@@ -61,8 +65,52 @@ says warning muster ca import below --cert below.pem --key encrypted.key --passw
 muster ca import below --cert chain.pem --crl lists.pem
 both_say valid below inside.pem
 both_say invalid below outside.pem
+leaf dotted.name below
+both_say invalid below dotted.name.pem
+fails 64 'name constraints' muster ca issue below --host web-1 --out refused
+leaf www.lab.example below -addext extendedKeyUsage=clientAuth
+fails 1 'for servers' muster ca verify below www.lab.example.pem --host www.lab.example
+
+# An older certificate does not replace the current one.
+openssl x509 -in below.pem -CA root.pem -CAkey root.key -days -1 -out expired.pem
+fails 64 'does not renew' muster ca import below --cert expired.pem
+cat chain.pem expired.pem >both.pem
+muster ca import below --cert both.pem
+both_say valid below inside.pem
 
 sleep 1
 list root below
 muster ca import below --crl root.crl
 both_say invalid below inside.pem
+
+# The folder's own list counts beside that of the root, and its index only for its own key.
+new top "$P256"
+new middle "$P256 -CA top.pem -CAkey top.key"
+leaf eve middle
+leaf kept middle
+list top
+list middle eve
+mkdir folder
+cat middle.pem top.pem >folder/ca.crt
+cp middle.crl folder/crl.pem
+muster ca import middle folder --key middle.key --crl top.crl
+both_say invalid middle eve.pem
+cp middle.pem demoCA/cacert.pem
+fails 64 'belongs to another CA' muster ca import top demoCA --cert top.pem --key top.key
+
+# An export leaves a newer list of the root, which reaches the intermediate CA when Muster has both.
+leaf direct top
+list top direct
+muster ca import top --cert top.pem --key top.key --crl top.crl
+cat middle.pem >>kept.pem
+both_say valid top kept.pem
+muster ca export middle --out trust
+fails 2 revoked strictly -CApath trust direct.pem
+muster ca revoke top middle.pem
+both_say invalid top kept.pem
+both_say invalid middle kept.pem
+
+new twin "$P256 -CA top.pem -CAkey top.key -subj /CN=top"
+list top twin
+cat top.pem >>twin.pem
+says 'has revoked a CA' muster ca import twin --cert twin.pem --key twin.key --crl top.crl

@@ -132,7 +132,11 @@ fn openvpn_carries_traffic_until_the_certificate_is_revoked() {
     let lab = Lab::with_images();
     lab.0.write("cluster.yaml", OFFICE);
     lab.run(
-        r#"muster ca create vpn; muster ca create other; muster up
+        r#"new() { openssl req -x509 -nodes -newkey rsa:2048 -days 900 -keyout $1.key -out $1.pem -subj /CN=$1 "${@:2}"; }
+        new other; new vpn -CA other.pem -CAkey other.key; cat other.pem >> vpn.pem
+        muster ca import other --cert other.pem --key other.key; muster ca crl other > other.crl
+        muster ca import vpn --cert vpn.pem --key vpn.key --crl other.crl
+        muster up
         laptop() { muster exec laptop-1 -- sh -c "$1"; }
         await() { laptop "timeout 120 sh -c 'until journalctl -u client | grep -q \"$1\"; do sleep 0.2; done' || { journalctl -u client; false; }"; }
         connect() {
@@ -141,6 +145,14 @@ fn openvpn_carries_traffic_until_the_certificate_is_revoked() {
         }
         fails 64 'trusts the CA' muster ca issue other --user alice --ovpn office --out alice
         muster ca issue vpn --user alice --ovpn office --out alice
+
+        # The root has issued this certificate.
+        muster ca issue other --user bob --out bob
+        printf '%s\n' "$(sed '/<cert>/q' alice/office.ovpn)" "$(cat bob/cert.pem)" '</cert>' '<key>' "$(cat bob/key.pem)" '</key>' > bob/office.ovpn
+        connect bob
+        muster exec gate-1 -- timeout 60 sh -c 'until journalctl -u muster-openvpn | grep -q "VERIFY SCRIPT ERROR"; do sleep 0.2; done'
+        laptop 'systemctl stop client'
+
         connect alice
         await 'Initialization Sequence Completed'
         app=$(laptop 'getent hosts app-1' | cut -d' ' -f1)
@@ -151,6 +163,11 @@ fn openvpn_carries_traffic_until_the_certificate_is_revoked() {
         muster ca revoke vpn alice
         muster exec gate-1 -- timeout 120 sh -c 'until journalctl -u muster-openvpn | grep -q "certificate revoked"; do sleep 0.2; done'
         if laptop "ping -c1 -W2 -I tun0 $app"; then exit 1; fi
+
+        # A profile must not lead to the address in the cluster's own VPN.
+        echo 'vpn: { hub: gate }' >> cluster.yaml; muster up --yes
+        muster ca issue vpn --user carol --ovpn office --out carol
+        says "$(grep '^remote ' alice/office.ovpn)" cat carol/office.ovpn
         muster down --yes
         muster recipe test openvpn --only create,scale,replace,restart
         if muster ca ls | grep recipe-test; then exit 1; fi"#,

@@ -137,6 +137,7 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     owner.sandbox.write("cluster.yaml", &changed);
     assert_prints(&owner.muster("up --yes"), "it gets a new image");
     assert!(!has_hello());
+    owner.muster("access rotate --yes").success();
     figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
     assert!(has_hello());
     owner.muster("metal rollback @web --json").success().json();

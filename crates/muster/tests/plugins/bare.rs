@@ -120,6 +120,7 @@ fn a_node_is_rebooted_from_inside_and_is_not_stopped() {
     let lab = Lab::up("groups: { web: }");
     let Lab { sandbox, cloud, .. } = &lab;
     assert_says(&sandbox.muster(&["exec", "web-1", "--", "hostname", "-f"]).success(), "web-1");
+    sandbox.muster(&["access", "rotate", "--yes"]).success();
     let reboot = sandbox.start(&["node", "reboot", "web-1", "--yes"]);
     wait_for("the shutdown", PATIENCE, || {
         assert!(reboot.is_running(), "{}", reboot.stderr());

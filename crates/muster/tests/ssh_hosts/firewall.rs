@@ -72,6 +72,19 @@ fn open_and_close(machines: &Machines) {
     assert_says(&muster("up --yes"), &["allow TCP 8123", "version 2 was not applied"]);
     assert_eq!(rules(), pair);
 
+    // The rules for tunnels stay until the run that removes them has succeeded.
+    machines.run("ufw-1", "ufw allow 51820/udp");
+    machines.run("zones-1", "firewall-cmd --zone=internal --add-port=51820/udp");
+    sandbox.write("cluster.yaml", &format!("{file}vpn: {{ hub: n }}\n"));
+    muster("up --yes").success();
+    sandbox.write("cluster.yaml", &file.replace("hosts:", "health: { command: 'false', timeout: 2s }, hosts:"));
+    assert_says(&muster("up --yes"), &["no firewall rule was removed"]);
+    assert!(rules()[0].contains("from 172.28."));
+    sandbox.write("cluster.yaml", &file);
+    muster("up --yes").success();
+    machines.run("ufw-1", "ufw delete allow 51820/udp");
+    assert_eq!(rules(), pair);
+
     let restored = "remove host ufw-1: its agent is removed, and it is restored";
     let closed = "remove firewall n-1/ufw: no longer allow TCP 7374, 7376, 7378 from n-2";
     assert_says(&muster("down --dry-run").success(), &[restored, closed]);

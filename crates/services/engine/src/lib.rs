@@ -53,6 +53,7 @@ pub use report::file_changes::FileChange;
 pub use report::file_diff::unified_diff;
 pub use report::returning_access::ReturningAccess;
 pub use report::status::Probes;
+pub use resources::closings::Closings;
 pub use resources::expiry::term::{WantedExpiry, has_unknown_length};
 pub use resources::kind::Kind;
 pub use resources::schedules;

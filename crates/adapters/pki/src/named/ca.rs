@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::public_key::Format;
 use super::record::COMMON_NAME_MAX;
-use super::{CaError, CaKey, Kind, PublicKey, Reason, Record, Request, Revocation, import, ssh};
+use super::{CaError, CaKey, Kind, PublicKey, Reason, Record, Request, Revocation, import, ssh, verify};
 use crate::certificate::{CA_DAYS, serial_text};
 use crate::issuer::{Profile, Template, new_serial};
 use crate::{Validity, der};
@@ -73,6 +73,8 @@ impl Stored {
             };
             let before = own.revoked.len();
             own.revoked = theirs.revoked.clone().into_iter().chain(std::mem::take(&mut own.revoked)).collect();
+            own.revoked_names =
+                theirs.revoked_names.clone().into_iter().chain(std::mem::take(&mut own.revoked_names)).collect();
             own.is_retired |= theirs.is_retired;
             own.list_number = own.list_number.max(theirs.list_number);
             if own.revoked.len() > before {
@@ -190,7 +192,18 @@ impl NamedCa {
                     return Err(CaError::invalid(format!("`{name}` is the name of the CA itself"), "choose another"));
                 }
                 let serial = serial_text(template.serial.as_deref().unwrap_or_default());
-                (kind, serial, issuer.sign(&template, key)?, signer.intermediates())
+                let certificate = issuer.sign(&template, key)?;
+                if let Some(flaw) =
+                    verify::flaw(&certificate, &signer.certificates().collect::<Vec<_>>(), request.is_host)
+                {
+                    let message = format!("clients would refuse the certificate of `{name}`: {flaw}");
+                    return Err(CaError::invalid(message, "choose other names, or another CA"));
+                }
+                (kind, serial, certificate, signer.intermediates())
+            }
+            Format::Ssh(_) if signer.has_revoked_name(&request.name) => {
+                let message = format!("all certificates with the name `{}` are revoked", request.name);
+                return Err(CaError::invalid(message, "choose another name, or run `muster access allow`"));
             }
             Format::Ssh(key) => {
                 let (kind, serial) = (if request.is_host { Kind::SshHost } else { Kind::SshUser }, new_serial()?);
@@ -315,11 +328,11 @@ impl NamedCa {
             let key = ca.stored.keys.iter_mut().find(|key| key.is_imported && !key.is_retired);
             let key = key.ok_or_else(|| CaError::Exists { name: ca.name.clone() })?;
             if let Some(file) = chain {
-                key.update_chain(file)?;
+                key.update_chain(file, now);
                 let given = der::from_file(file, &["CERTIFICATE"]);
                 if !given.iter().any(|given| key.certificates().any(|own| own == der::to_pem("CERTIFICATE", given))) {
-                    let hint = "give a certificate for its key and subject, or that of a CA above it";
-                    return Err(CaError::invalid("the certificate does not belong to this CA", hint));
+                    let hint = "give one for its key and subject, or for a CA above it, that is valid now and does not end sooner";
+                    return Err(CaError::invalid("the certificate does not belong to this CA, or does not renew it", hint));
                 }
             }
             lists.into_iter().try_for_each(|file| import::add_lists(file, key))?;

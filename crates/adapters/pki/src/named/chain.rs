@@ -1,13 +1,14 @@
 //! Keeps the certificates and revocation lists of the CAs above an imported one, and checks them as clients do.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{GeneralName, GeneralSubtree};
+use x509_parser::parse_x509_crl;
 use x509_parser::revocation_list::CertificateRevocationList;
-use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 use super::key::parsed;
-use super::signature::{is_issued_by, is_signed_with};
+use super::signature::{has_known_algorithm, is_issued_by, is_signed_with};
 use super::{CaError, CaKey};
 use crate::subject::Subject;
 use crate::{certificate_validity, der};
@@ -25,26 +26,34 @@ pub struct ChainProblem {
 }
 
 impl CaKey {
-    /// Takes the chain from a file, and a newer certificate for this key if the file has one.
-    pub(super) fn update_chain(&mut self, file: &[u8]) -> Result<(), CaError> {
-        let own = self.parsed(|own| (own.public_key().raw.to_vec(), own.subject().as_raw().to_vec()))?;
-        let mut above = Vec::new();
-        for bytes in der::from_file(file, &["CERTIFICATE"]) {
-            let Ok((_, found)) = parse_x509_certificate(&bytes) else { continue };
-            let pem = der::to_pem("CERTIFICATE", &bytes);
-            if (found.public_key().raw, found.subject().as_raw()) != (&own.0, &own.1) {
-                above.push(pem);
-            } else if let Some((_, end)) = certificate_validity(&bytes).filter(|_| found.is_ca()) {
-                (self.certificate, self.not_after) = (pem, end);
-            }
+    /// Takes the chain from a file, and a renewed certificate for this key if the file has one. Of several certificates for a
+    /// key, it uses the one that is valid now and ends last.
+    pub(super) fn update_chain(&mut self, file: &[u8], now: Timestamp) {
+        let validity = |pem: &str| certificate_validity(&der::from_pem(pem, "CERTIFICATE").concat());
+        let given = der::from_file(file, &["CERTIFICATE"]);
+        let mut above: Vec<String> = given.iter().map(|bytes| der::to_pem("CERTIFICATE", bytes)).collect();
+        above.push(self.certificate.clone());
+        above.append(&mut self.chain);
+        above.sort_by_cached_key(|pem| {
+            let is_revoked = self.lists_above.iter().any(|list| lists_certificate(list, pem));
+            Reverse(validity(pem).map(|(start, end)| ((start..end).contains(&now) && !is_revoked, end)))
+        });
+
+        let identity =
+            |pem: &str| parsed(pem, |it| (it.public_key().raw.to_vec(), it.subject().as_raw().to_vec(), it.is_ca()));
+        let (own, mut above): (Vec<_>, Vec<_>) =
+            above.into_iter().partition(|pem| identity(pem) == identity(&self.certificate));
+        if let Some(best) = own.into_iter().next()
+            && let Some((_, end)) = validity(&best)
+        {
+            (self.certificate, self.not_after) = (best, end);
         }
 
         // Nodes trust all of the chain, so it must not get certificates of unrelated CAs.
-        above.append(&mut self.chain);
         loop {
             let last = self.chain.last().unwrap_or(&self.certificate);
             let issuer = above.iter().position(|ca| has_issued(ca, last)).filter(|_| !has_issued(last, last));
-            let Some(issuer) = issuer else { return Ok(()) };
+            let Some(issuer) = issuer else { return };
             self.chain.push(above.remove(issuer));
         }
     }
@@ -53,9 +62,9 @@ impl CaKey {
     pub(super) fn add_list_from_above(&mut self, list: &[u8]) -> bool {
         let Some(ca) = self.chain.iter().find(|ca| has_signed(ca, list)) else { return false };
         let pem = der::to_pem(LIST, list);
-        let date = |pem: &str| with_list(pem, |list| list.last_update().timestamp());
+
         let known = self.list_of(ca).cloned();
-        if known.as_ref().is_none_or(|known| date(known) <= date(&pem)) {
+        if known.as_ref().is_none_or(|known| !is_newer_list(known, &pem)) {
             self.lists_above.retain(|other| Some(other) != known.as_ref());
             self.lists_above.push(pem);
         }
@@ -68,7 +77,11 @@ impl CaKey {
     }
 
     pub fn is_intermediate(&self) -> bool {
-        parsed(&self.certificate, |own| own.subject().as_raw() != own.issuer().as_raw()) == Some(true)
+        !is_root(&self.certificate)
+    }
+
+    pub(super) fn is_below(&self, other: &Self) -> bool {
+        self.chain.iter().any(|ca| has_signed(ca, &der::from_pem(&other.list, LIST).concat()))
     }
 
     /// The worst problem at this time.
@@ -76,11 +89,13 @@ impl CaKey {
         let of_certificate = |cause| Some(ChainProblem { cause, option: "--cert", is_about_lists: false });
         let (mut below, mut of_lists) = (&self.certificate, None);
         for depth in 1..=self.chain.len() + 1 {
-            let (issuer, serial, is_root) = parsed(below, |it| {
-                let issuer = Subject(it.issuer().as_raw().to_vec()).one_line();
-                (issuer, it.raw_serial().to_vec(), it.subject().as_raw() == it.issuer().as_raw())
+            let (issuer, start) = parsed(below, |it| {
+                (Subject(it.issuer().as_raw().to_vec()).one_line(), it.validity().not_before.timestamp())
             })?;
-            if is_root {
+            if start > time.as_second() {
+                return of_certificate(format!("a certificate of the chain is not valid before {}", day(start)));
+            }
+            if is_root(below) {
                 break;
             }
             let Some(ca) = self.chain.iter().find(|ca| has_issued(ca, below)) else {
@@ -97,11 +112,10 @@ impl CaKey {
                 return of_certificate(format!("{issuer} does not allow so many CAs below it"));
             }
 
-            let read = |list: &CertificateRevocationList<'_>| {
-                let is_revoked = list.iter_revoked_certificates().any(|entry| entry.raw_serial() == serial);
-                (is_revoked, list.next_update().map(|end| end.timestamp()))
+            let read = |list: &String| {
+                with_list(list, |it| (lists_certificate(list, below), it.next_update().map(|end| end.timestamp())))
             };
-            match self.list_of(ca).and_then(|list| with_list(list, read)) {
+            match self.list_of(ca).and_then(read) {
                 Some((true, _)) => return of_certificate(format!("{issuer} has revoked a CA of the chain")),
                 Some((_, Some(end))) if end <= time.as_second() => {
                     of_lists = Some(format!("the revocation list of {issuer} ends on {}", day(end)));
@@ -113,50 +127,34 @@ impl CaKey {
         }
         of_lists.map(|cause| ChainProblem { cause, option: "--crl", is_about_lists: true })
     }
-
-    /// Whether the name constraints of all CAs admit the alternative names of a certificate.
-    pub(super) fn permits_names_of(&self, certificate: &X509Certificate<'_>) -> bool {
-        let names = certificate.subject_alternative_name().ok().flatten();
-        let names = names.map_or(&[][..], |names| &names.value.general_names);
-        let permits = |ca: &X509Certificate<'_>| {
-            let Ok(Some(constraints)) = ca.name_constraints() else { return true };
-            names.iter().all(|name| {
-                let judged = |trees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
-                    trees.iter().flatten().filter_map(|tree| is_within(name, &tree.base)).collect()
-                };
-                let permitted = judged(&constraints.value.permitted_subtrees);
-                (permitted.is_empty() || permitted.contains(&true))
-                    && !judged(&constraints.value.excluded_subtrees).contains(&true)
-            })
-        };
-        self.certificates().all(|ca| parsed(ca, permits) != Some(false))
-    }
 }
 
-/// `None` if the constraint is for another type of name.
-fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
-    let ends_with = |name: &str, base: &str, separator: char| {
-        name.to_ascii_lowercase().strip_suffix(&base.to_ascii_lowercase()).is_some_and(|rest| {
-            rest.is_empty() || rest.ends_with(separator) || base.is_empty() || base.starts_with('.')
-        })
+/// An intermediate CA may have the name of its root. Nobody checks a root's signature, whose algorithm may be obsolete.
+pub(super) fn is_root(certificate: &str) -> bool {
+    let is_own = |it: &X509Certificate<'_>| {
+        it.subject().as_raw() == it.issuer().as_raw() && (!has_known_algorithm(it) || is_issued_by(it, it))
     };
-    match (name, base) {
-        (GeneralName::DNSName(name), GeneralName::DNSName(base)) => Some(ends_with(name, base, '.')),
-        (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => Some(ends_with(name, base, '@')),
-        (GeneralName::IPAddress(address), GeneralName::IPAddress(base)) => {
-            let (network, mask) = base.split_at(base.len() / 2);
-            let mut bytes = address.iter().zip(network).zip(mask);
-            Some(address.len() == network.len() && bytes.all(|((own, other), mask)| own & mask == other & mask))
-        }
-        _ => None,
+    parsed(certificate, is_own) == Some(true)
+}
+
+/// Numbers count before dates, since Muster backdates its lists.
+pub(super) fn is_newer_list(list: &str, other: &str) -> bool {
+    match [list, other].map(|pem| with_list(pem, |it| (it.crl_number().cloned(), it.last_update().timestamp()))) {
+        [Some((Some(number), _)), Some((Some(other), _))] if number != other => number > other,
+        [list, other] => list.map(|it| it.1) > other.map(|it| it.1),
     }
 }
 
-fn has_issued(ca: &str, certificate: &str) -> bool {
+fn lists_certificate(list: &str, certificate: &str) -> bool {
+    let serial = parsed(certificate, |it| it.raw_serial().to_vec()).unwrap_or_default();
+    with_list(list, |list| list.iter_revoked_certificates().any(|entry| entry.raw_serial() == serial)) == Some(true)
+}
+
+pub(super) fn has_issued(ca: &str, certificate: &str) -> bool {
     parsed(ca, |ca| parsed(certificate, |certificate| is_issued_by(certificate, ca))) == Some(Some(true))
 }
 
-fn has_signed(ca: &str, list: &[u8]) -> bool {
+pub(super) fn has_signed(ca: &str, list: &[u8]) -> bool {
     parsed(ca, |ca| is_signed_with(list, ca.public_key())) == Some(true)
 }
 

@@ -1,5 +1,6 @@
 //! Lists the files by which other programs trust a named CA: those of a hashed folder of OpenSSL and Globus, and those of OpenSSH.
 
+use super::chain::is_newer_list;
 use super::key::parsed;
 use super::{CaError, CaKey, NamedCa, ssh};
 use crate::der;
@@ -54,6 +55,9 @@ impl NamedCa {
                     }
                     for (ending, text) in hashed {
                         let content = match () {
+                            () if *certificate != key.certificate => {
+                                Some(of_ca_above(text, read(&format!("{hash}.{ending}"))))
+                            }
                             () if !key.is_retired => Some(text.clone().into_bytes()),
                             // It stops at the first missing number, so the next CA fills the gap.
                             () if is_followed && ending == "signing_policy" => continue,
@@ -76,6 +80,16 @@ impl NamedCa {
         let found = der::from_file(file, &["CERTIFICATE"]);
         !found.is_empty() && found.iter().all(|found| own.contains(&key_of(&der::to_pem("CERTIFICATE", found))))
     }
+}
+
+/// Others may have written the files of a CA above, so a policy stays, and so does a later certificate or list.
+fn of_ca_above(own: &str, existing: Option<Vec<u8>>) -> Vec<u8> {
+    let end = |pem: &str| parsed(pem, |ca| ca.validity().not_after.timestamp());
+    let stays = |existing: &Vec<u8>| {
+        let existing = der::text_of(existing);
+        !own.starts_with("-----BEGIN") || is_newer_list(&existing, own) || end(&existing) > end(own)
+    };
+    existing.filter(stays).unwrap_or_else(|| own.into())
 }
 
 fn signing_policy(subject: &Subject, key: &CaKey) -> String {

@@ -9,7 +9,7 @@ use rcgen::{KeyPair, PublicKeyData as _};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
-use super::chain::LIST;
+use super::chain::{LIST, has_signed};
 use super::signature::is_issued_by;
 use super::{CaError, CaKey, Kind, Reason, Record, Revocation, legacy_key};
 use crate::certificate::{self, serial_text};
@@ -31,6 +31,8 @@ pub struct ExistingCa {
     /// `crlnumber`.
     pub list_number: Option<Vec<u8>>,
     pub revocation_lists: Vec<Vec<u8>>,
+    /// Read in addition, unless it is another CA's.
+    pub list_of_folder: Option<Vec<u8>>,
     /// Files with certificates; those of other CAs are ignored.
     pub issued: Vec<Vec<u8>>,
 }
@@ -39,6 +41,8 @@ pub struct ExistingCa {
 pub struct Imported {
     pub(super) key: CaKey,
     pub(super) records: Vec<Record>,
+    /// There was an index, or a revocation list of this key.
+    pub knows_revocations: bool,
 }
 
 impl ExistingCa {
@@ -60,7 +64,7 @@ impl ExistingCa {
         }
         let mut key = CaKey::new(der::to_pem("CERTIFICATE", &own), &pair)?;
         key.is_imported = true;
-        key.update_chain(&self.certificate)?;
+        key.update_chain(&self.certificate, now);
         let issued = self.issued.iter().flat_map(|file| der::from_file(file, &["CERTIFICATE"]));
         let records = issued.filter(|der| *der != own).filter_map(|der| record(&der, &ca, &key.id));
         let mut records: BTreeMap<String, Record> = records.map(|record| (record.serial.clone(), record)).collect();
@@ -84,11 +88,17 @@ impl ExistingCa {
         for list in &self.revocation_lists {
             add_lists(list, &mut key)?;
         }
+        for list in self.list_of_folder.iter().flat_map(|file| der::from_file(file, &[LIST])) {
+            key.add_revocations(&list);
+        }
         let number =
             self.list_number.as_deref().and_then(|file| u128::from_str_radix(der::text_of(file).trim(), 16).ok());
         key.list_number = key.list_number.max(number.unwrap_or(0));
         key.sign_list(now)?;
-        Ok(Imported { key, records: records.into_values().collect() })
+        let mut lists =
+            self.revocation_lists.iter().chain(&self.list_of_folder).flat_map(|file| der::from_file(file, &[LIST]));
+        let knows_revocations = self.index.is_some() || lists.any(|list| has_signed(&key.certificate, &list));
+        Ok(Imported { key, knows_revocations, records: records.into_values().collect() })
     }
 
     fn pair(&self) -> Result<KeyPair, CaError> {

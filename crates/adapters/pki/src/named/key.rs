@@ -41,6 +41,9 @@ pub struct CaKey {
     pub(super) is_imported: bool,
     /// By serial number.
     pub(super) revoked: BTreeMap<String, Revocation>,
+    /// Names whose certificates for SSH are all revoked, because a restored CA may not know them. False once that is lifted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) revoked_names: BTreeMap<String, bool>,
     /// PEM. It is stored, so that it changes only with its entries.
     pub(super) list: String,
     pub(super) list_number: u128,
@@ -73,6 +76,7 @@ impl CaKey {
             is_retired: false,
             is_imported: false,
             revoked: BTreeMap::new(),
+            revoked_names: BTreeMap::new(),
             list: String::new(),
             list_number: 0,
         })
@@ -118,8 +122,7 @@ impl CaKey {
 
     /// What a server sends after its own certificate: nothing, unless the CA is below another one.
     pub(super) fn intermediates(&self) -> String {
-        let is_below = |pem: &&str| parsed(pem, |it| it.subject().as_raw() != it.issuer().as_raw()) == Some(true);
-        self.certificates().filter(is_below).collect()
+        self.certificates().filter(|pem| !super::chain::is_root(pem)).collect()
     }
 
     pub(super) fn issuer(&self) -> Result<Issuer, CaError> {
@@ -145,6 +148,10 @@ impl CaKey {
             self.revoked.entry(certificate::serial_text(entry.raw_serial())).or_insert(revocation);
         }
         true
+    }
+
+    pub(super) fn has_revoked_name(&self, name: &str) -> bool {
+        self.revoked_names.get(name) == Some(&true)
     }
 
     /// The list lasts as long as the CA, because servers refuse every client once it has expired.

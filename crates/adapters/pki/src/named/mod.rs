@@ -5,12 +5,14 @@
 
 mod ca;
 mod chain;
+mod constraints;
 mod error;
 mod export;
 mod import;
 mod key;
 mod legacy_key;
 mod pkcs12;
+mod pss;
 mod public_key;
 mod record;
 mod recovery;
@@ -133,6 +135,19 @@ impl Authorities {
             Ok((writes, ()))
         })?;
         self.open(name)
+    }
+
+    /// Gives the revocation lists of a CA to the intermediate CAs below it, and returns their names.
+    pub fn pass_lists_down(&self, ca: &NamedCa) -> Result<Vec<String>, CaError> {
+        let lists = ca.trust().revocations;
+        let mut names = Vec::new();
+        for mut other in self.all()? {
+            if other.trusted().any(|below| ca.trusted().any(|key| below.is_below(key))) {
+                other.learn_lists(&lists, Timestamp::now())?;
+                names.push(other.name().to_owned());
+            }
+        }
+        Ok(names)
     }
 
     /// Deletes a CA with its keys.

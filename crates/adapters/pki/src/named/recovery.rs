@@ -1,5 +1,7 @@
 //! Learns from a node what was revoked or retired after the backup of a named CA.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
@@ -38,12 +40,41 @@ impl NamedCa {
         })
     }
 
+    pub(super) fn learn_lists(&mut self, lists: &str, now: Timestamp) -> Result<(), CaError> {
+        self.learn(&Trust { authorities: String::new(), revocations: lists.to_owned() }, now)
+    }
+
+    /// Revokes all certificates for SSH with these names, also those that were issued after the backup.
+    pub fn revoke_names(&mut self, names: &BTreeSet<String>) -> Result<(), CaError> {
+        self.change(|ca| {
+            for key in &mut ca.stored.keys {
+                key.revoked_names.extend(names.iter().map(|name| (name.clone(), true)));
+            }
+            Ok((vec![Write::json(CA, &ca.stored)?], ()))
+        })
+    }
+
+    /// Lets names have certificates again. Returns whether the CA has ever revoked one of them.
+    pub fn allow_names(&mut self, is_meant: impl Fn(&str) -> bool) -> Result<bool, CaError> {
+        self.change(|ca| {
+            let names = ca.stored.keys.iter_mut().flat_map(|key| &mut key.revoked_names);
+            let mut is_found = false;
+            for (_, is_revoked) in names.filter(|(name, _)| is_meant(name)) {
+                (*is_revoked, is_found) = (false, true);
+            }
+            Ok((if is_found { vec![Write::json(CA, &ca.stored)?] } else { Vec::new() }, is_found))
+        })
+    }
+
     fn learn_ssh_revocations(&mut self, encoded: &str, now: Timestamp) -> Result<(), CaError> {
         let list = STANDARD.decode(encoded).unwrap_or_default();
         for key in &mut self.stored.keys {
             for serial in ssh::revoked_serials(&list, &ssh::public_key(key)?) {
                 let revocation = Revocation { at: now, reason: Reason::Unspecified, not_after: None, is_ssh: true };
                 key.revoked.entry(serial).or_insert(revocation);
+            }
+            for name in ssh::revoked_names(&list, &ssh::public_key(key)?) {
+                key.revoked_names.entry(name).or_insert(true);
             }
         }
         Ok(())

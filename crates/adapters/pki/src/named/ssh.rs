@@ -20,6 +20,7 @@ const CERTIFICATES_SECTION: u8 = 1;
 const KEYS_SECTION: u8 = 2;
 const SIGNATURE_SECTION: u8 = 4;
 const SERIALS_SECTION: u8 = 0x20;
+const NAMES_SECTION: u8 = 0x23;
 
 pub(super) fn public_key(key: &CaKey) -> Result<Vec<u8>, CaError> {
     Ok(strings(&[SSH_TYPE, key.ssh_key()?.public_key().as_ref()]))
@@ -70,8 +71,12 @@ pub(super) fn revocation_list(ca: &NamedCa) -> Result<Vec<u8>, CaError> {
     for key in ca.trusted() {
         let revoked = key.revoked.iter().filter(|(_, revocation)| revocation.is_ssh);
         let serials: Vec<u8> = revoked.filter_map(|(serial, _)| hex::decode(serial).ok()).flatten().collect();
-        if !serials.is_empty() {
-            let section = [strings(&[&public_key(key)?, b""]), vec![SERIALS_SECTION], strings(&[&serials])].concat();
+        let names = key.revoked_names.keys().filter(|name| key.has_revoked_name(name));
+        let names = strings(&names.map(String::as_bytes).collect::<Vec<_>>());
+        for (kind, entries) in
+            [(SERIALS_SECTION, serials), (NAMES_SECTION, names)].into_iter().filter(|it| !it.1.is_empty())
+        {
+            let section = [strings(&[&public_key(key)?, b""]), vec![kind], strings(&[&entries])].concat();
             list.push(CERTIFICATES_SECTION);
             list.extend(strings(&[&section]));
         }
@@ -81,9 +86,17 @@ pub(super) fn revocation_list(ca: &NamedCa) -> Result<Vec<u8>, CaError> {
 
 /// The serial numbers in a list that `revocation_list` has written, for one key of the CA.
 pub(super) fn revoked_serials(list: &[u8], ca_key: &[u8]) -> Vec<String> {
-    let start = [strings(&[ca_key, b""]), vec![SERIALS_SECTION]].concat();
-    let own = sections(list).filter_map(|(_, section)| first_string(section.strip_prefix(start.as_slice())?));
-    own.flat_map(|serials| serials.chunks(8)).map(crate::certificate::serial_text).collect()
+    entries(list, ca_key, SERIALS_SECTION).chunks(8).map(crate::certificate::serial_text).collect()
+}
+
+pub(super) fn revoked_names(list: &[u8], ca_key: &[u8]) -> Vec<String> {
+    let starts = std::iter::successors(Some(entries(list, ca_key, NAMES_SECTION)), |rest| after_string(rest));
+    starts.filter_map(first_string).map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+}
+
+fn entries<'l>(list: &'l [u8], ca_key: &[u8], kind: u8) -> &'l [u8] {
+    let start = [strings(&[ca_key, b""]), vec![kind]].concat();
+    sections(list).find_map(|(_, section)| first_string(section.strip_prefix(start.as_slice())?)).unwrap_or_default()
 }
 
 /// Adds to a binary list the entries of another file for `RevokedKeys`, which is such a list, or has a key on each line.
@@ -111,11 +124,11 @@ pub fn joined_revocation_lists(mut list: Vec<u8>, other: &[u8]) -> Vec<u8> {
     list
 }
 
-fn sections(list: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    fn after_string(bytes: &[u8]) -> Option<&[u8]> {
-        bytes.get(4 + first_string(bytes)?.len()..)
-    }
+fn after_string(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.get(4 + first_string(bytes)?.len()..)
+}
 
+fn sections(list: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     let mut rest = list.get(LIST_START.len() + 24..).and_then(after_string).and_then(after_string);
     std::iter::from_fn(move || {
         let (kind, section) = rest?.split_first()?;

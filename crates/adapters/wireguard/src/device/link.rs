@@ -15,8 +15,12 @@ pub(super) fn index() -> Option<u32> {
     if_nametoindex(INTERFACE).ok()
 }
 
-/// Whether the interface is up and has this address. Others may have changed either.
+/// Whether the interface is up, and has this address and a route. Others may have changed each.
 pub(super) fn is_usable(address: Ipv4Addr) -> bool {
+    let is_own = |route: &str| route.split('\t').next() == Some(INTERFACE);
+    if fs_err::read_to_string("/proc/net/route").is_ok_and(|routes| !routes.lines().any(is_own)) {
+        return false;
+    }
     let Ok(mut all) = nix::ifaddrs::getifaddrs() else { return true };
     all.any(|found| {
         found.interface_name == INTERFACE

@@ -105,8 +105,15 @@ impl PersonAccess {
         let mut accounts = BTreeSet::new();
         for ca in authorities(context).all()? {
             if ca.is_restored() {
+                let own = [request.person.clone(), self.credentials.person.clone()];
+                self.credentials.certificates.extend(own.into_iter().filter(|name| !request.excepts(name)));
+                let detail = format!("all for SSH with this name, of the restored CA {}", ca.name());
+                self.report.items.push(AccessItem::new("certificate", &request.person, &detail));
+            }
+            if ca.is_restored() && !request.excepts(ca.name()) {
+                self.report.restored_cas.push(ca.name().to_owned());
                 let detail = format!(
-                    "certificates issued after its backup are unknown; `muster ca rotate {} --replace` ends them",
+                    "other certificates issued after its backup are unknown; `muster ca rotate {0} --replace` ends them, and `--except {0}` accepts that",
                     ca.name()
                 );
                 self.report.remaining.push(AccessItem::new("ca", ca.name(), &detail));
@@ -127,7 +134,7 @@ impl PersonAccess {
                 let detail = format!("{} of the CA {}, {}", record.kind.as_str(), ca.name(), record.serial);
                 self.report.items.push(AccessItem::new("certificate", &record.name, &detail));
             }
-            if !records.is_empty() {
+            if !records.is_empty() || ca.is_restored() {
                 let detail = "servers that Muster does not manage need its new list from `muster ca export`";
                 self.report.remaining.push(AccessItem::new("ca", ca.name(), detail));
                 self.certificates.push((ca, records));
@@ -179,6 +186,9 @@ impl PersonAccess {
         }
         for (ca, records) in &mut self.certificates {
             ca.revoke(records, Reason::AffiliationChanged, Timestamp::now())?;
+            if ca.is_restored() {
+                ca.revoke_names(&self.credentials.certificates)?;
+            }
         }
         let all = ControllerDir::of(&context.paths).operators();
         // Removing the caller ends this command.
@@ -217,6 +227,13 @@ pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Fail
             people::send(&opened, &opened.nodes().await?, &std::collections::BTreeMap::new(), context).await
         };
         report.add_unreached(&cluster.name, Box::pin(sending).await);
+    }
+    for mut ca in authorities(context).all()? {
+        if ca.allow_names(|name| is_name_of(&person, name))? {
+            let detail = "issues certificates for SSH again; any that the restore has lost are valid again";
+            report.items.push(AccessItem::new("ca", ca.name(), detail));
+            report.unreached.extend(distribute(&ca, &[Occasion::Command], context).await?);
+        }
     }
     if report.items.is_empty() {
         return Err(Failure::usage(

@@ -21,6 +21,8 @@ pub struct AccessReport {
     pub remaining: Vec<AccessItem>,
     /// The nodes that could not be examined, or that do not have the change.
     pub unreached: Vec<OutdatedNode>,
+    /// Restored CAs, which may have issued certificates to the person that are still valid.
+    pub restored_cas: Vec<String>,
     /// That of the controller's new CA.
     pub fingerprint: Option<String>,
 }
@@ -44,7 +46,15 @@ documents! {
 impl Default for AccessReport {
     fn default() -> Self {
         let (items, remaining, unreached) = Default::default();
-        Self { version: VERSION, is_applied: false, items, remaining, unreached, fingerprint: None }
+        Self {
+            version: VERSION,
+            is_applied: false,
+            items,
+            remaining,
+            unreached,
+            restored_cas: Vec::new(),
+            fingerprint: None,
+        }
     }
 }
 
@@ -67,7 +77,11 @@ impl AccessReport {
 
 impl HasStatus for AccessReport {
     fn status(&self) -> ExitStatus {
-        if self.unreached.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY }
+        if self.unreached.is_empty() && (self.restored_cas.is_empty() || !self.is_applied) {
+            ExitStatus::DONE
+        } else {
+            ExitStatus::PARTLY
+        }
     }
 }
 

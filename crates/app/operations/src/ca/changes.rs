@@ -1,5 +1,6 @@
 //! Revokes certificates, rotates and removes CAs, and tells the nodes of all clusters.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use muster_api::certificates::KeyType;
@@ -171,7 +172,13 @@ pub(crate) async fn distribute(
     rounds: &[Occasion],
     context: &Context,
 ) -> Result<Vec<OutdatedNode>, Failure> {
-    let (clusters, mut outdated) = (clusters_using(ca.name(), context).await?, Vec::new());
+    let mut names = authorities(context).pass_lists_down(ca)?;
+    names.push(ca.name().to_owned());
+    let (mut clusters, mut outdated) = (BTreeSet::new(), Vec::new());
+    for name in &names {
+        clusters.extend(clusters_using(name, context).await?);
+    }
+
     for occasion in rounds {
         outdated.clear();
         for cluster in &clusters {
@@ -182,7 +189,7 @@ pub(crate) async fn distribute(
                 let opened = context.open(Some(cluster.as_str())).await?;
                 let (declared, mut updates) = (opened.certificates.all()?, update(&opened, *occasion, context).await?);
                 updates.retain(|node, _| {
-                    declared.get(node).is_some_and(|it| it.definitions.iter().any(|it| it.ca == ca.name()))
+                    declared.get(node).is_some_and(|it| it.definitions.iter().any(|it| names.contains(&it.ca)))
                 });
                 Ok::<_, Failure>(problems(&updates, &opened))
             };

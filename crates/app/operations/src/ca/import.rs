@@ -25,7 +25,7 @@ const BELOW: [&str; 4] = ["", "pki", "keys", "demoCA"];
 #[derive(Debug)]
 pub struct ImportRequest {
     pub folder: Option<PathBuf>,
-    /// These three replace the files of the folder.
+    /// These two replace the files of the folder.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
     pub revocation_list: Option<PathBuf>,
@@ -63,6 +63,7 @@ pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<
         owner_of_index: optional(find(&["index.txt"]).and(find(&CERTIFICATES)))?,
         list_number: optional(find(&["crlnumber"]))?,
         revocation_lists: optional(request.revocation_list.clone().or_else(|| find(&LISTS)))?.into_iter().collect(),
+        list_of_folder: optional(find(&LISTS))?,
         issued: folder.as_deref().map(issued).transpose()?.unwrap_or_default(),
     };
     let mut imported = existing.read(Timestamp::now());
@@ -72,8 +73,11 @@ pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<
     }
     let imported = imported.map_err(|error| in_file(request.folder.as_ref().unwrap_or(&certificate), error))?;
     let ca = authorities(context).import(name, &imported)?;
-    if existing.index.is_none() && existing.revocation_lists.is_empty() {
+    if !imported.knows_revocations {
         context.reporter.warning("there is no index.txt and no revocation list, so earlier revocations are not known");
+    }
+    if ca.newest().is_intermediate() {
+        context.reporter.notice("Servers that trust this chain also accept what the CAs above it have issued, unless they check the issuer.");
     }
     warn_of_chain(&ca, context);
     Ok(ca)

@@ -29,9 +29,14 @@ struct OpenVpn {
 impl OpenVpn {
     /// `None` if the cluster has no VPN.
     async fn find(context: &Context) -> Result<Option<Self>, Failure> {
+        Ok(Self::find_any(context).await?.filter(|open| !open.network.is_ending))
+    }
+
+    /// Also one that is being removed, whose profiles work until then.
+    async fn find_any(context: &Context) -> Result<Option<Self>, Failure> {
         let opened = context.open(None).await?;
         let Some(vpn) = opened.providers.vpn().cloned() else { return Ok(None) };
-        let Some(network) = vpn.read()?.filter(|network| !network.is_ending) else { return Ok(None) };
+        let Some(network) = vpn.read()? else { return Ok(None) };
         Ok(Some(Self { links: opened.links()?, opened, vpn, network }))
     }
 

@@ -147,7 +147,7 @@ fn check_new(network: &Network, name: &str, key: PublicKey) -> Result<(), Failur
 }
 
 pub async fn list(context: &Context) -> Result<People, Failure> {
-    let open = OpenVpn::open(context).await?;
+    let open = OpenVpn::find_any(context).await?.ok_or_else(super::no_vpn)?;
     Ok(People { version: VERSION, people: listed(&open.network, &ask(&open, open.network.hubs()).await) })
 }
 
@@ -192,7 +192,7 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
 
 /// Succeeds when the hub has dropped the key, and with it all connections. Returns those who remain.
 pub async fn remove(name: &str, context: &Context) -> Result<People, Failure> {
-    let open = OpenVpn::open(context).await?;
+    let open = OpenVpn::find_any(context).await?.ok_or_else(super::no_vpn)?;
     let permit = open.revocation()?;
     let hub = open.update(&permit, |network| {
         let hint = "`muster vpn peer ls` lists the profiles";

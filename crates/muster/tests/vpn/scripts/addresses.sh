@@ -20,15 +20,21 @@ for address in 203.0.113.12 "$(at hub2 'cat /srv/address')"; do
     expect 'does match' at hub2 "openssl x509 -in /etc/web/cert.pem -noout -checkip $address"
 done
 
-for fault in 'link set muster0 down' 'address flush dev muster0'; do
+for fault in 'link set muster0 down' 'address flush dev muster0' 'route flush dev muster0'; do
     at hub3 "ip $fault"
     eventually '1 received' ping_from hub3 "$HUB"
 done
+hanging=$(at hub3 "pgrep -f '^muster vpn-tunnel'")
+at hub3 "kill -STOP $hanging"
+eventually replaced at hub3 "pgrep -f '^muster vpn-tunnel' | grep -vx $hanging && echo replaced"
+eventually '1 received' ping_from hub3 "$HUB"
+muster vpn peer add guest >guest.conf
 
 process=$(at hub2 "pgrep -f '^python3 -m http'")
 ip link set hub3-eth0 down
 sed -i /^vpn/d cluster.yaml
 refused work-2 muster up --yes
+muster vpn peer rm guest
 sleep 15
 expect "^$process$" at hub2 "pgrep -f '^python3 -m http'"
 ip link set hub3-eth0 up

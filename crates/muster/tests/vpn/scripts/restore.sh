@@ -2,7 +2,7 @@
 # Certificates from before and after a backup are revoked, and later the CA's key is replaced.
 
 usual_sshd hub1
-new_keys early late kept
+new_keys early late kept unknown
 sign() { muster ca sign lab "$1.pub" --user "$1" --account root >"$1-cert.pub"; }
 verify() { at hub1 'cd /etc/trust; openssl verify -crl_check -CRLfile crl.pem -CAfile ca.pem' <"$1/cert.pem"; }
 muster ca create lab
@@ -14,6 +14,7 @@ muster up --yes
 muster operator add staff
 muster state backup monday
 sign late
+sign unknown
 log_in late root hub1
 muster ca revoke lab early late
 
@@ -25,6 +26,18 @@ refused revoked verify issued
 refused denied log_in early root hub1
 refused denied log_in late root hub1
 log_in kept root hub1
+
+log_in unknown root hub1
+refused 'rotate lab --replace' muster access end unknown --yes
+refused denied log_in unknown root hub1
+new_computer
+muster state restore monday
+muster up --yes
+refused denied log_in unknown root hub1
+refused 'access allow' sign unknown
+muster access allow unknown
+sign unknown
+log_in unknown root hub1
 
 muster ca rotate lab --overlap 0s
 muster ca rotate lab --replace --yes

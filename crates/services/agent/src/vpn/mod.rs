@@ -23,6 +23,7 @@ use muster_wireguard::{
 use parking_lot::Mutex;
 use tokio::process::Command;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::apply::Applier;
 use crate::node::Node;
@@ -101,7 +102,9 @@ async fn configure(
     Payload(config): Payload<Config, CONFIG_BYTES_MAX>,
 ) -> Result<Json<Status>, Refusal> {
     let _changing = vpn.begin(&headers).await?;
-    vpn.set_left(false)?;
+    if !config.is_ending {
+        vpn.set_left(false)?;
+    }
     let known = vpn.config.borrow().clone();
     if known.as_ref().is_none_or(|known| known.serial <= config.serial && *known != config) {
         let (interface, range) = (known.map(|known| known.interface), config.interface.range);
@@ -191,7 +194,12 @@ impl Vpn {
         let (mut config, mut backoff) = (self.config.subscribe(), Backoff::new(CHECK_EVERY, PAUSE_LONGEST));
         // Also compares a process that an earlier agent has started with the settings and the version.
         let mut is_checked = false;
+        let mut asked_at = Instant::now();
         while config.wait_for(Option::is_some).await.is_ok() {
+            if is_checked && asked_at.elapsed() >= PAUSE_LONGEST {
+                // A process that hangs still holds its lock.
+                (is_checked, asked_at) = (self.folder.status().await.is_ok(), Instant::now());
+            }
             let changing = self.changing.lock().await;
             let is_wanted = self.config.borrow().is_some();
             if is_wanted && !(is_checked && self.folder.is_running()) {
@@ -210,7 +218,6 @@ impl Vpn {
     async fn run(&self) -> Result<Status, String> {
         let result = match self.folder.reload().await {
             Ok(status) if status.version == env!("CARGO_PKG_VERSION") => Ok(status),
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err("the tunnel does not answer".to_owned()),
             _ => self.start().await.map_err(|error| error.to_string()),
         };
         let before = std::mem::replace(&mut *self.problem.lock(), result.as_ref().err().cloned());

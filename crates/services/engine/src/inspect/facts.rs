@@ -64,9 +64,11 @@ async fn ask_each(config: &EngineConfig, agents: &Agents, examines: bool) -> Rep
     let asked = nodes.into_iter().map(|node| async move {
         let link = &agents[&node];
         let asked = if examines { link.look() } else { link.status() };
-        let status = tokio::time::timeout(config.limits.ask, asked).await;
+        // A comparison reads files and asks systemd, which takes longer on a busy node.
+        let limit = config.limits.ask * if examines { 3 } else { 1 };
+        let status = tokio::time::timeout(limit, asked).await;
         let status = status.unwrap_or_else(|_| {
-            let reason = format!("no answer within {} s", config.limits.ask.as_secs_f32());
+            let reason = format!("no answer within {} s", limit.as_secs_f32());
             Err(LinkError::Unreachable { reason })
         });
         (node, status)

@@ -5,6 +5,7 @@ use muster_plan::Plan;
 use muster_types::NodeName;
 use tokio_util::sync::CancellationToken;
 
+use super::closings::Closings;
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::facts::Reports;
@@ -16,6 +17,9 @@ use crate::run::{Run, RunContext};
 pub(crate) trait Orders: Send + Sync {
     /// Is called at each stage of each round, and makes the calls that are due then.
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError>;
+
+    /// Hands over the orders that remove firewall rules.
+    fn move_closings(&mut self, _: &mut Closings) {}
 }
 
 /// An interrupted round ends before `AfterNodes`.

@@ -217,7 +217,7 @@ impl FilePlan<'_> {
     }
 
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
-        let Self { prepared, services, cluster, applied, resources, version, .. } = self;
+        let Self { mut prepared, services, cluster, applied, resources, version, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
         let pki = context.pki(&opened.name);
@@ -238,6 +238,7 @@ impl FilePlan<'_> {
         let record_failure = || drop(version.end(VersionResult::Failed));
         resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
 
+        let closings = prepared.defer_closings();
         let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
         let result = runner.up(compiled, prepared, Some((&handover.last.nodes, &handover))).await;
         if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
@@ -262,6 +263,15 @@ impl FilePlan<'_> {
         resources.apply(Stage::AfterNodes, &mut execution).await?;
         if !execution.is_complete && result == VersionResult::Succeeded {
             result = if runner.token.is_cancelled() { VersionResult::Unfinished } else { VersionResult::Failed };
+        }
+        if !closings.is_empty() {
+            if result == VersionResult::Succeeded && outcome.exit == Exit::Done {
+                Box::pin(closings.apply(runner.engine, &opened.name)).await.inspect_err(|_| record_failure())?;
+            } else {
+                context
+                    .reporter
+                    .warning("no firewall rule was removed, because nodes may still use their former addresses");
+            }
         }
         Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }

@@ -180,6 +180,7 @@ impl Network {
         let people = people.map(|person| Peer { key: person.key, address: person.address, role: Role::Person });
         let invitations = self.members.values().filter_map(|member| member.invitation.as_ref().filter(|_| is_hub));
         Some(Config {
+            is_ending: self.is_ending,
             serial: self.serial,
             interface: Interface { range, address: own.address, port, mtu, is_hub },
             peers: others.chain(people).collect(),

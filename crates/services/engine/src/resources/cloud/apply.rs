@@ -8,18 +8,19 @@ use muster_provider::{Abandoned, EditedSettings, FirewallRule, ProviderError, Ta
 use muster_types::{MachineId, NodeName};
 
 use crate::EngineError;
+use crate::resources::closings::Closings;
 use crate::resources::orders::{Execution, Orders, Stage};
 use crate::run::RunContext;
 
 /// The remains of lost machines must not hold up a command when a service of the cloud is slow.
-pub(super) const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
+pub(in crate::resources) const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) struct CloudOrder {
-    pub(super) provider: String,
-    pub(super) call: CloudCall,
+pub(in crate::resources) struct CloudOrder {
+    pub(in crate::resources) provider: String,
+    pub(in crate::resources) call: CloudCall,
 }
 
-pub(super) enum CloudCall {
+pub(in crate::resources) enum CloudCall {
     AddRule {
         group: String,
         rule: FirewallRule,
@@ -43,13 +44,17 @@ pub(super) enum CloudCall {
 }
 
 impl CloudOrder {
-    pub(super) fn closes_access(&self) -> bool {
+    pub(in crate::resources) fn closes_access(&self) -> bool {
         matches!(self.call, CloudCall::RemoveRule { .. })
     }
 }
 
 #[async_trait]
 impl Orders for Vec<CloudOrder> {
+    fn move_closings(&mut self, closings: &mut Closings) {
+        closings.of_clouds.extend(self.extract_if(.., |order| order.closes_access()));
+    }
+
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
         let has_rollout = !execution.context.rollout.groups.is_empty();
         if has_rollout && execution.is_due(stage, false) {
@@ -126,7 +131,7 @@ async fn carry_out(context: RunContext<'_>, orders: Vec<&CloudOrder>) -> Result<
     Ok(())
 }
 
-pub(super) async fn within<T>(
+pub(in crate::resources) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, ProviderError>>,
 ) -> Result<T, ProviderError> {
@@ -134,6 +139,9 @@ pub(super) async fn within<T>(
     tokio::time::timeout(limit, call).await.unwrap_or_else(late)
 }
 
-pub(super) fn failed(provider: &str, operation: &'static str) -> impl FnOnce(ProviderError) -> EngineError {
+pub(in crate::resources) fn failed(
+    provider: &str,
+    operation: &'static str,
+) -> impl FnOnce(ProviderError) -> EngineError {
     move |source| EngineError::Provider { provider: provider.to_owned(), operation, source: Box::new(source) }
 }

@@ -1,6 +1,6 @@
 //! Plans, changes and observes what a cluster has in clouds besides machines.
 
-mod apply;
+pub(super) mod apply;
 mod conditions;
 mod observe;
 mod plan;

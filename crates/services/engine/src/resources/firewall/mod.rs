@@ -1,6 +1,6 @@
 //! Plans, changes and observes the cluster's rules in the firewalls of existing hosts.
 
-mod apply;
+pub(super) mod apply;
 mod conditions;
 mod observe;
 mod plan;

@@ -1,0 +1,58 @@
+//! Removes firewall rules after the services have moved into a VPN or out of it, which happens after the engine's run.
+
+use muster_types::ClusterName;
+
+use super::cloud::apply::{CloudCall, CloudOrder, failed, within};
+use super::firewall::apply::FirewallOrder;
+use crate::planning::prepared::Prepared;
+use crate::{Engine, EngineError};
+
+/// Planned removals of rules. If they are dropped, the next plan has them again.
+#[derive(Default)]
+pub struct Closings {
+    pub(super) of_hosts: Vec<FirewallOrder>,
+    pub(super) of_clouds: Vec<CloudOrder>,
+}
+
+impl Prepared {
+    /// Takes the removals of rules out of a run in which nodes enter or leave a VPN.
+    pub fn defer_closings(&mut self) -> Closings {
+        let mut closings = Closings::default();
+        let is_ending = self.vpn.is_used() && self.vpn.wanted.is_none();
+        if is_ending || self.desired.iter().any(|node| self.vpn.moves(&self.observation, &node.name)) {
+            for orders in &mut self.orders {
+                orders.move_closings(&mut closings);
+            }
+        }
+        closings
+    }
+}
+
+impl Closings {
+    pub fn is_empty(&self) -> bool {
+        self.of_hosts.is_empty() && self.of_clouds.is_empty()
+    }
+
+    pub async fn apply(self, engine: &Engine, cluster: &ClusterName) -> Result<(), EngineError> {
+        let (config, hold) = (&engine.config, engine.hold(cluster).await?);
+        let limit = config.limits.provider_call;
+        for CloudOrder { provider, call } in &self.of_clouds {
+            let selected = config.providers.named(provider)?;
+            if let (CloudCall::RemoveRule { group, rule }, Some(cloud)) =
+                (call, selected.capabilities().cloud_resources)
+            {
+                hold.check()?;
+                within(limit, cloud.remove_rule(group, rule))
+                    .await
+                    .map_err(failed(provider, "remove a firewall rule"))?;
+            }
+        }
+
+        let Some(hosts) = config.providers.existing_hosts() else { return Ok(()) };
+        hold.check()?;
+        let removals =
+            self.of_hosts.iter().map(|order| within(limit, hosts.remove_firewall_rules(&order.host, &order.rules)));
+        let removed: Result<(), _> = futures_util::future::join_all(removals).await.into_iter().collect();
+        removed.map_err(failed("ssh", "remove a firewall rule"))
+    }
+}
