@@ -1,6 +1,7 @@
 """The operations on one cluster."""
 
 import os
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -8,7 +9,7 @@ from typing import Literal, TypedDict, Unpack
 
 from muster import _files
 from muster._connection import Connection, segment
-from muster._errors import CommandFailed, Error, Json
+from muster._errors import CommandFailed, Error, Json, PermissionDenied
 from muster._files import StrPath
 from muster._operation import OnEvent, confirm, run
 from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
@@ -181,16 +182,19 @@ class Cluster:
             if check:
                 raise
             result = error.result
-        return [ExecResult.of(raw) for raw in result["exec"]["nodes"]]
+        results = [ExecResult.of(raw) for raw in result["exec"]["nodes"]]
+        if truncated := ", ".join(one.node for one in results if one.truncated):
+            warnings.warn(f"only the first MiB of the output of {truncated} was kept", RuntimeWarning, stacklevel=2)
+        return results
 
     def upload(self, source: StrPath, nodes: str, target: str, **options: Unpack[CopyOptions]) -> Json:
         """Copies a file or folder to nodes. A target that ends with `/` is a folder to copy into."""
         path = Path(os.path.abspath(source))
         request: Json = {"sources": [str(path)], "target": f"{nodes}:{target}", **options}
         if not self._connection.is_local:
-            request |= {"sources": [f"./{path.name}"], "files": _files.attach([(path, path.name)])}
+            request |= {"sources": [f"./{path.name}"], "files": _files.attach([(path, path.name)], keeps_links=True)}
             if not request["files"]:
-                raise Error("usage", f"{source} contains no file", "create an empty folder with `exec`")
+                raise Error("usage", f"{source} contains nothing that can be copied")
         return dict(self._run("copy", request)["copy"])
 
     def download(self, nodes: str, source: str, folder: StrPath, **options: Unpack[CopyOptions]) -> Json:
@@ -201,7 +205,11 @@ class Cluster:
         return dict(result["copy"])
 
     def services(self) -> list[Service]:
-        return self._services("service", {"action": "ls"})
+        try:
+            return self._services("service", {"action": "ls"})
+        except PermissionDenied:
+            # The role `read` may start no operation.
+            return [Service.of(raw) for raw in self.status().get("services", [])]
 
     def add_service(
         self, name: str, command: str | Sequence[StrPath], **options: Unpack[ServiceOptions]

@@ -20,12 +20,15 @@ def remote_path(path: StrPath) -> str:
     return "/" + "/".join(Path(os.path.abspath(path)).parts[1:])
 
 
-def attach(paths: Iterable[tuple[Path, str]]) -> list[Json]:
-    """Each file or folder under its name in the request. Links are followed."""
+def attach(paths: Iterable[tuple[Path, str]], keeps_links: bool = False) -> list[Json]:
+    """Each file or folder under its name in the request. Links inside folders are followed, or kept as by a copy."""
     files, size = [], 0
     try:
-        for path, name in (found for pair in paths for found in _walk(*pair)):
-            status = path.stat()
+        for path, name, status in (found for top, name in paths for found in _walk(top, name, top.stat(), keeps_links)):
+            if not stat.S_ISREG(status.st_mode):
+                target = os.fsencode(os.readlink(path)) if stat.S_ISLNK(status.st_mode) else b""
+                files.append({"path": name, "content": base64.b64encode(target).decode(), "mode": status.st_mode})
+                continue
             size += status.st_size
             if size * 4 // 3 > REQUEST_BYTES_MAX:
                 message = f"the files are too large for a request of {REQUEST_BYTES_MAX >> 20} MiB"
@@ -37,12 +40,17 @@ def attach(paths: Iterable[tuple[Path, str]]) -> list[Json]:
     return files
 
 
-def _walk(path: Path, name: str) -> Iterator[tuple[Path, str]]:
-    if path.is_dir():
-        for inner in sorted(path.iterdir()):
-            yield from _walk(inner, f"{name}/{inner.name}")
-    elif stat.S_ISREG(path.stat().st_mode):
-        yield path, name
+def _walk(
+    path: Path, name: str, status: os.stat_result, keeps_links: bool
+) -> Iterator[tuple[Path, str, os.stat_result]]:
+    if stat.S_ISDIR(status.st_mode):
+        entries = sorted(path.iterdir())
+        for inner in entries:
+            yield from _walk(inner, f"{name}/{inner.name}", inner.stat(follow_symlinks=not keeps_links), keeps_links)
+        if keeps_links and not entries:
+            yield path, name, status
+    elif stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
+        yield path, name, status
 
 
 def of_cluster_file(file: StrPath, others: Iterable[StrPath], source: Json, with_secrets: bool) -> list[Json]:

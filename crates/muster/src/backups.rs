@@ -68,6 +68,16 @@ impl Interface for Backups {
 }
 
 /// A URL or an absolute path. `HOST:PATH` would name a folder of this machine, where backups are lost with the state.
+/// The given file or folder, or else that of the scheduled backups.
+pub(crate) fn open(given: Option<String>, context: &Context) -> Result<muster_storage::StoragePath, Failure> {
+    let none = || Failure::usage("no backups are scheduled", "name a file, a folder or a URL");
+    let target = match given {
+        Some(given) => given,
+        None => BackupLog::read(&context.documents())?.ok_or_else(none)?.target,
+    };
+    crate::storage::open(&place(&target)?, context)
+}
+
 fn place(target: &str) -> Result<String, Failure> {
     if muster_storage::is_url(target) {
         return Ok(target.to_owned());

@@ -11,6 +11,7 @@ use muster_cluster::audit::AuditedCommand;
 use muster_cluster::file::read::ReadOptions;
 use muster_console::context::CommandContext;
 use muster_console::startup::Log;
+use muster_remote::upload::SentSecrets;
 
 /// The declaration of a command with the arguments `A`. Each file in `commands` has one, and `commands/mod.rs` lists them.
 pub(crate) struct Declaration<A: 'static> {
@@ -72,8 +73,7 @@ pub(crate) struct Execution {
     /// The options for reading the cluster files that the arguments name: a remote controller gets them with all files that
     /// they refer to.
     pub(crate) reading: ReadOptions,
-    /// Whether it configures nodes: a remote controller then gets the secrets of the files, too.
-    pub(crate) needs_secrets: bool,
+    pub(crate) secrets: SentSecrets,
     /// Where it saves a plan, which a remote controller sends back.
     pub(crate) saved_plan: Option<std::path::PathBuf>,
     pub(crate) input: Input,
@@ -89,7 +89,7 @@ impl Execution {
         Self {
             route,
             reading: ReadOptions::default(),
-            needs_secrets: false,
+            secrets: SentSecrets::None,
             saved_plan: None,
             input: Input::Answers,
             ends_with_reader: false,

@@ -13,6 +13,7 @@ use muster_task::{TaskId, TaskSet, WorkerId};
 use tokio::sync::mpsc;
 
 use crate::bulk::PendingChange;
+use crate::continuity::Continuity;
 use crate::error::Fault;
 use crate::load::Start;
 use crate::long_poll::WaitingWorker;
@@ -63,6 +64,7 @@ pub(crate) struct Driver {
     /// Tasks that ended in this transaction.
     over: Vec<TaskId>,
     start: Start,
+    continuity: Continuity,
     trouble: Option<DiskOutage>,
     /// Whether the core may differ from the database, because that could not be read after an error.
     is_stale: bool,
@@ -110,6 +112,7 @@ impl Driver {
             has_changed: false,
             over: Vec::new(),
             start,
+            continuity: Continuity::default(),
             trouble: None,
         };
         // Tasks that the core found to have ended already.
@@ -213,6 +216,8 @@ impl Driver {
     fn turn(&mut self, now: Now, updates: &mut std::vec::IntoIter<Update>) -> Result<bool, Fault> {
         let is_lasting = updates.as_slice().iter().any(Update::is_lasting) || !self.orders.is_empty();
         self.connection.begin(if is_lasting { Durability::PowerFailure } else { Durability::ProcessCrash })?;
+        self.continuity.check(&self.connection, self.upkeep_at_ms <= now.steady_ms, self.start.is_uncertain)?;
+        let numbers = self.queue.last_numbers();
         self.queue.tick(now);
         for update in updates {
             self.handle(now, update)?;
@@ -225,7 +230,8 @@ impl Driver {
         if self.upkeep_at_ms <= now.steady_ms {
             self.upkeep(now)?;
         }
-        self.connection.commit()?;
+        let has_numbered = numbers != self.queue.last_numbers();
+        self.continuity.commit(&self.connection, is_lasting || has_numbered || self.has_changed)?;
         let has_changed = std::mem::take(&mut self.has_changed);
         if has_changed {
             self.outputs.arrived();
@@ -377,13 +383,22 @@ impl Driver {
         self.send_replies(&self.readable());
     }
 
-    fn load(&self) -> Result<(Queue, Schedules), Fault> {
+    fn load(&mut self) -> Result<(Queue, Schedules), Fault> {
         self.connection.rollback();
         // Moves the write-ahead log into the database as far as there is space, so that small changes fit into the log.
         drop(self.connection.checkpoint("RESTART"));
         // A commit whose outcome is unknown has ended when a server grants the lock again.
-        self.connection.begin(Durability::ProcessCrash)?;
-        self.connection.rollback();
+        self.connection.transaction(Durability::ProcessCrash, || {
+            if !self.continuity.has_lost(&self.connection)? {
+                return Ok(());
+            }
+            tracing::error!(
+                "the database has lost recent changes of tasks: all runs are stopped, and start again after their lease"
+            );
+            self.start.is_uncertain = true;
+            let (task, worker) = self.queue.last_numbers();
+            self.continuity.resume(&self.connection, rows::integer(task.0), rows::integer(worker.0))
+        })?;
         let queue = load::load(&self.connection, (self.config.clock)(), self.config.settings.clone(), &self.start)?;
         Ok((queue, Schedules::load(&self.connection)?))
     }

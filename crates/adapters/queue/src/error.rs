@@ -12,6 +12,8 @@ pub(crate) enum Fault {
     State(String),
     #[error("an admitted task was rejected")]
     Admitted(muster_queue::Refusal),
+    #[error("the database has lost recent changes of tasks")]
+    LostCommits,
     #[error("cannot access an output file")]
     File(#[from] std::io::Error),
 }
@@ -26,7 +28,7 @@ impl Fault {
     /// Whether the transaction has certainly changed nothing, and this is still the only queue. Workers then keep their leases.
     pub(crate) fn keeps_assignments(&self) -> bool {
         use muster_sql::Error::{Deposed, UnknownOutcome, Unusable};
-        !matches!(self, Self::Sql(UnknownOutcome { .. } | Deposed | Unusable { .. }))
+        !matches!(self, Self::LostCommits | Self::Sql(UnknownOutcome { .. } | Deposed | Unusable { .. }))
     }
 }
 

@@ -4,6 +4,7 @@
 //! sent after it has been committed.
 
 mod bulk;
+mod continuity;
 mod driver;
 mod error;
 mod load;
@@ -22,6 +23,7 @@ mod spec_cache;
 mod traits;
 mod upkeep;
 
+pub use continuity::note_lost_commits;
 pub use metrics::QueueMetrics;
 pub use muster_queue::{Forecast, Load, Now, Scaler, Settings, WorkerCounts};
 pub use place::{Place, QUEUE, QUEUE_FILE, has_entries, move_queue};

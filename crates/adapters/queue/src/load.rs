@@ -17,8 +17,8 @@ const COLUMNS: &str = "id, accepted_ms, ending, reason, spec, item_values IS NOT
 pub(crate) struct Start {
     /// A number above those of all responses that workers were given.
     pub(crate) answers: u64,
-    /// Whether workers may have runs that were not stored before a power failure.
-    is_uncertain: bool,
+    /// Whether workers may have runs that were not stored before a power failure, or that a failover has lost.
+    pub(crate) is_uncertain: bool,
 }
 
 impl Start {
@@ -34,6 +34,7 @@ impl Start {
         }
         // A server makes every commit durable.
         let is_uncertain = !connection.is_shared() && last_boot.is_some_and(|last_boot| last_boot != boot_id);
+        let is_uncertain = crate::continuity::skip_if_uncertain(connection)? || is_uncertain;
         Ok(Self { answers: u64::from(starts) << 32, is_uncertain })
     }
 

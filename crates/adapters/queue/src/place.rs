@@ -77,6 +77,7 @@ pub fn has_entries(connection: &Connection) -> Result<bool, muster_sql::Error> {
 pub fn move_queue(from: &Connection, to: &Connection, folder: &Path) -> Result<(), QueueError> {
     let copy = || -> Result<(), Fault> {
         QUEUE.copy(from, to)?;
+        to.execute("DELETE FROM fact WHERE name = 'timeline'", &[])?;
         let outputs = folder.join(crate::outputs::FOLDER);
         if to.is_shared() {
             return crate::outputs::upload(&outputs, to);

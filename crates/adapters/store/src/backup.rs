@@ -78,10 +78,14 @@ pub fn add_queue(backup: &Path, snapshot: &Path) -> Result<(), StoreError> {
     copy.execute_batch("COMMIT").map_err(sql(backup))
 }
 
+pub fn has_queue(backup: &Path) -> Result<bool, StoreError> {
+    existing(backup)?.table_exists(None, "queue_part").map_err(sql(backup))
+}
+
 /// Writes the task queue of a backup to a new file. Returns false if the backup has none.
 pub fn extract_queue(backup: &Path, to: &Path) -> Result<bool, StoreError> {
     let copy = existing(backup)?;
-    if !copy.table_exists(None, "queue_part").map_err(sql(backup))? {
+    if !has_queue(backup)? {
         return Ok(false);
     }
     let unwritable = |source| open_error(to, source);

@@ -104,6 +104,16 @@ pub fn held_leases(connection: &Connection, me: &LeaseHolder) -> Result<Vec<Leas
     Ok(all.into_iter().filter(|held| !held.is_free(me, Timestamp::now(), shared_ms)).map(|held| held.lease).collect())
 }
 
+/// Ends the lease of a cluster, and skips the generations that lost commits may have used.
+pub fn skip_generations(server: &Server, cluster: &ClusterName, count: u32) -> Result<(), StoreError> {
+    let (connection, sql) = (
+        server.connection(&RECORDS)?,
+        "UPDATE lease SET generation = generation + ?2, holder = NULL WHERE cluster = ?1",
+    );
+    Ok(connection
+        .transaction(Durability::PowerFailure, || connection.execute(sql, params![cluster.as_str(), count]))?)
+}
+
 /// For a process that is about to end, which other machines cannot see.
 pub fn release_own_leases(server: &Server, me: &LeaseHolder) -> Result<(), StoreError> {
     release_own(&server.connection(&RECORDS)?, me)

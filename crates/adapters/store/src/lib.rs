@@ -16,10 +16,10 @@ mod schema;
 mod store;
 mod worker;
 
-pub use backup::{KeptFile, add_queue, back_up, extract_queue, kept_files, snapshot};
+pub use backup::{KeptFile, add_queue, back_up, extract_queue, has_queue, kept_files, snapshot};
 pub use change_watch::CommitWatcher;
 pub use documents::{SqlDocuments, documents};
-pub use lease::{held_leases, release_own_leases, release_own_leases_in_file};
+pub use lease::{held_leases, release_own_leases, release_own_leases_in_file, skip_generations};
 pub use old_format::leases_of_old_format;
 pub use schema::{DOCUMENTS, DOCUMENTS_FILE, RECORDS};
 pub use store::{Clock, SqlStore};

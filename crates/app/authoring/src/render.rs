@@ -54,7 +54,7 @@ fn give_secrets(show: bool, compiled: &mut Compiled, context: &Context) -> Resul
     let mut there = Secrets::default();
     if show {
         there = Secrets::read(&context.pki(&compiled.spec.name.value))?;
-        there.extend(secrets::look(compiled, context.local_commands));
+        there.extend(secrets::look(compiled, context));
     }
     let brought = compiled.brought_secrets().map(|(secret, _)| secret.name.value.clone());
     let wanted: BTreeSet<String> = compiled.wanted_secrets().keys().cloned().chain(brought).collect();

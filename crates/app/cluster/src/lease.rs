@@ -14,6 +14,8 @@ use crate::state::rollback;
 
 /// Takes the lease and holds it until the engine is dropped.
 pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
+    // Noticing a loss ends all leases.
+    check_database(context).await?;
     match (acquire(engine, cluster, context).await, &context.lock_wait) {
         (Err(locked), Some(wait)) if locked.cause() == ErrorCode::Locked => {
             return Err(Box::pin(wait.wait(locked, engine, cluster, &*context.reporter)).await?);
@@ -23,6 +25,10 @@ pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> 
     }
 
     // From now on, a database that goes back in time also loses the lease.
+    check_database(context).await
+}
+
+async fn check_database(context: &Context) -> Result<(), Failure> {
     if context.shared()?.is_some() {
         rollback::check(&*context.store()?, context).await?;
     }

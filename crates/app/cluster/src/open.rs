@@ -19,7 +19,7 @@ use muster_engine::{
 use muster_pki::named::Authorities;
 use muster_pki::{Authority, Secrets};
 use muster_plan::Policy;
-use muster_provider::{OpenContext, Provider};
+use muster_provider::{OpenContext, Provider, Tags};
 use muster_store::{ClusterRecord, NodeRecord, ProviderRecord, Store};
 use muster_types::{ClusterName, Generation, Redacted, natural_order};
 use tokio::sync::mpsc;
@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use crate::agents::for_providers::ClusterAgents;
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, LocalCommands};
-use crate::file::secrets;
+use crate::file::{saved_files, secrets};
 use crate::hosts::invited;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
@@ -107,6 +107,24 @@ impl Context {
         })
     }
 
+    /// Like `open`, but providers get the current values of their credentials, where those can be read.
+    pub async fn open_with_current_credentials(&self, name: &ClusterName) -> Result<Opened, Failure> {
+        let mut opened = self.open(Some(name.as_str())).await?;
+        let Some(record) = opened.store.cluster(name).await? else { return Ok(opened) };
+        let current = saved_files::current_credentials(&record, self)?;
+        if !current.is_empty() {
+            let mut known = Secrets::read(&self.pki(name))?;
+            known.extend(current);
+            opened.secrets = known.values().cloned().collect();
+            let providers = self.providers(name, recorded(&record), &known).await?;
+            // The stored ones may be the newer ones.
+            if providers.list(&Tags::new()).await.is_ok() {
+                opened.providers = providers;
+            }
+        }
+        Ok(opened)
+    }
+
     /// Opens the cluster that a file describes, whether or not it exists. Creates nothing: templates see existing secrets only.
     pub async fn look_at(&self, compiled: &mut Compiled) -> Result<Opened, Failure> {
         let name = compiled.spec.name.value.clone();
@@ -116,7 +134,7 @@ impl Context {
         let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
         let mut known = Secrets::read(&pki)?;
-        known.extend(secrets::look(compiled, self.local_commands));
+        known.extend(secrets::look(compiled, self));
         let providers = self.providers(&name, wanted(compiled, record.as_ref()), &known).await?;
         if record.as_ref().is_none_or(|record| record.reading.hosts.is_empty()) {
             number_as_recorded(compiled, &providers)?;
@@ -151,41 +169,51 @@ impl Context {
                 Failure::of(error, hint, ExitStatus::NO_PERMISSION).because(ErrorCode::NoPermission)
             })?;
         }
-        let opened = self.look_at(compiled).await?;
+        let mut opened = self.look_at(compiled).await?;
+        // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
+        let mut known = Secrets::read(&self.pki(&opened.name))?;
+        let brought = secrets::bring(compiled, &known, self)?;
+        // Those from commands are only known now, and providers may need them.
+        if !brought.is_empty() {
+            known.extend(brought.clone());
+            let record = opened.store.cluster(&opened.name).await?;
+            opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), &known).await?;
+            Box::pin(crate::hosts::recognition::renumber(compiled, &opened, &[])).await?;
+        }
         if opened.authority.is_none() {
             // Before keys are made for a cluster that the plan would refuse.
             compiled.named_cas().iter().try_for_each(|name| Authorities::new(&self.documents).open(name).map(drop))?;
             lost_keys::refuse(&opened).await?;
         }
-        let mut opened = self.with_keys(compiled, opened)?;
-        // Secrets from commands and from remote clients are only known now, and providers may need them.
-        if compiled.brought_secrets().next().is_some() {
-            let record = opened.store.cluster(&opened.name).await?;
-            let secrets = compiled.given_secrets();
-            opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), secrets).await?;
-            Box::pin(crate::hosts::recognition::renumber(compiled, &opened, &[])).await?;
-        }
-        Ok(opened)
+        self.with_keys(compiled, opened, brought)
     }
 
     /// Like `create`, for clusters that exist. Fails if the cluster has just been removed, instead of creating new keys for it.
     pub async fn reopen(&self, compiled: &mut Compiled) -> Result<Opened, Failure> {
         let opened = self.look_at(compiled).await?;
         opened.authority()?;
-        self.with_keys(compiled, opened)
+        let brought = secrets::bring(compiled, &Secrets::read(&self.pki(&opened.name))?, self)?;
+        self.with_keys(compiled, opened, brought)
     }
 
-    fn with_keys(&self, compiled: &mut Compiled, mut opened: Opened) -> Result<Opened, Failure> {
+    fn with_keys(
+        &self,
+        compiled: &mut Compiled,
+        mut opened: Opened,
+        brought: BTreeMap<String, Redacted<String>>,
+    ) -> Result<Opened, Failure> {
         let pki = self.pki(&opened.name);
         Unrecovered::of_file(&pki, compiled)?.check(compiled)?;
-        // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
         let stored = Secrets::read(&pki)?;
-        let brought = secrets::bring(compiled, &stored, self)?;
         // A stored value is replaced only when a plan is approved.
         let (known, brought): (BTreeMap<_, _>, _) =
             brought.into_iter().partition(|(name, _)| stored.get(name).is_some());
         let hosts = compiled.hosts().into_iter().map(|host| host.place).collect();
         home::claim(&opened.name, &home::Uses { providers: providers_in(compiled), hosts }, self)?;
+        if opened.providers.existing_hosts().is_none() {
+            let providers = opened.providers.each().map(|provider| provider.name().to_owned()).collect();
+            home::release_if_unneeded(&opened.name, &home::Uses { providers, hosts: Vec::new() }, self)?;
+        }
         muster_stdx::create_private_dir(&opened.folder)?;
         if opened.authority.is_none() {
             opened.authority = Some(Arc::new(Authority::open_or_create(&pki, &opened.name)?));

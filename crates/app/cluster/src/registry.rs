@@ -28,6 +28,11 @@ impl Context {
         (self.registry.providers)(&self.paths)
     }
 
+    /// What the environment variables of each provider begin with.
+    pub fn variable_prefixes(&self) -> Result<Vec<String>, Failure> {
+        Ok(self.factories()?.iter().map(|factory| muster_provider::variable_prefix(factory.name())).collect())
+    }
+
     /// The provider of that name.
     pub fn factory(&self, name: &str) -> Result<Arc<dyn Factory>, Failure> {
         let factories = self.factories()?;

@@ -20,7 +20,7 @@ use muster_agent::exec::{Pipes, run_known};
 use muster_api::{COMMAND_BYTES_MAX, CommandRequest, ExecExit, ExecRequest, Frame, FrameKind, Permission, Role};
 use muster_app::env::CALLER;
 use muster_app::env::UPLOAD_ROOT;
-use muster_app::env::{DIRECT, ERROR_DOCUMENT, FORWARDED_VARIABLES};
+use muster_app::env::{DIRECT, ERROR_DOCUMENT, FORWARDED_VARIABLES, SSH_CONFIG};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
@@ -48,6 +48,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const SHUTDOWN: Duration = Duration::from_secs(30);
 /// Variables that are taken from the controller's environment; the others come from the client.
 const OURS: [&str; 6] = ["HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", "XDG_CACHE_HOME", "MUSTER_IMAGES", "PATH"];
+/// The beginnings of the variables that providers read, besides their own names.
+const OF_PROVIDERS: [&str; 11] = [
+    "AWS_",
+    "OS_",
+    "CONTAINER_",
+    "OCCOPUS_AUTH_DATA_PATH",
+    SSH_CONFIG,
+    "SSL_CERT_",
+    "XDG_CONFIG_HOME",
+    "ALL_PROXY",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+];
 /// The role of the caller.
 const ROLE: &str = "MUSTER_ROLE";
 /// Set if the client's terminal handles echo and line endings instead of the command's own terminal.
@@ -216,7 +230,8 @@ impl Commands {
             let unpacked = folder(&files).and_then(|root| unpack(&mut request, root.path()).map(|()| root));
             Some(unpacked.map_err(|failure| refused(failure.status(), failure.message()))?)
         };
-        let mut env = environment(caller, std::mem::take(&mut request.env), root.as_ref().map(TempDir::path));
+        let mut env =
+            environment(caller, std::mem::take(&mut request.env), root.as_ref().map(TempDir::path), &self.context);
         if !line.takes_keys {
             env.insert(CLIENT_HAS_TERMINAL.to_owned(), "1".to_owned());
         }
@@ -234,9 +249,11 @@ pub(crate) fn environment(
     caller: &Caller,
     mut env: BTreeMap<String, String>,
     uploads: Option<&Path>,
+    context: &Context,
 ) -> BTreeMap<String, String> {
     if let Some(root) = uploads {
         env.retain(|name, _| FORWARDED_VARIABLES.contains(&name.as_str()));
+        env.extend(variables_of_providers(context));
         env.insert(CALLER.to_owned(), caller.name.clone());
         env.insert(ROLE.to_owned(), caller.role.to_string());
         env.insert(UPLOAD_ROOT.to_owned(), root.to_string_lossy().into_owned());
@@ -253,6 +270,14 @@ pub(crate) fn environment(
     muster_cluster::state::backend::pass_on(&mut env);
     env.insert(DIRECT.to_owned(), "true".to_owned());
     env
+}
+
+/// Operators use the controller's credentials, whether it has them in files or in variables.
+fn variables_of_providers(context: &Context) -> impl Iterator<Item = (String, String)> {
+    let own = context.variable_prefixes().unwrap_or_default().into_iter();
+    let prefixes: Vec<String> = own.chain(OF_PROVIDERS.map(str::to_owned)).collect();
+    let all = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    all.filter(move |(name, _)| prefixes.iter().any(|prefix| name.to_uppercase().starts_with(prefix)))
 }
 
 async fn read(reader: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> Result<CommandRequest, String> {

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::clusters::{known, problem};
+use crate::event_cursor::EventCursor;
 use crate::state_watch::Watched;
 
 const LINES_DEFAULT: usize = 1000;
@@ -40,7 +41,7 @@ pub(super) async fn events(
 ) -> Result<Response, Problem> {
     let cluster = known(&name, &context).await?;
     let lines = asked.lines.unwrap_or(LINES_DEFAULT).min(LINES_MAX);
-    let mut follower = Follower { cluster, state, last: 0 };
+    let mut follower = Follower { cluster, state, last: EventCursor::default() };
     let first = follower.new_events(lines).await.map_err(|failure| problem(&failure))?;
     let body = if asked.follow {
         let rest = futures_util::stream::unfold(follower, |mut follower| async move {
@@ -58,18 +59,17 @@ pub(super) async fn events(
 struct Follower {
     cluster: ClusterName,
     state: Watched,
-    /// The number of the last event that was sent.
-    last: u64,
+    last: EventCursor,
 }
 
 impl Follower {
     /// Returns events since the last call, at most `lines`. With 0, skips the existing events, and only later ones are
     /// returned.
     async fn new_events(&mut self, lines: usize) -> Result<Bytes, Failure> {
-        let events = self.state.store.events_after(&self.cluster, self.last, lines.max(1)).await?;
-        self.last = events.last().map_or(self.last, |(_, number)| *number);
+        let (events, last) = self.last.read(&*self.state.store, &self.cluster, lines.max(1)).await?;
+        self.last = last;
         let mut text = Vec::new();
-        for (event, _) in events.into_iter().take(lines) {
+        for event in events.into_iter().take(lines) {
             serde_json::to_writer(&mut text, &event).map_err(anyhow::Error::from)?;
             text.push(b'\n');
         }

@@ -2,6 +2,7 @@
 
 mod clusters;
 pub mod commands;
+mod event_cursor;
 mod events;
 pub mod files;
 mod identity;
@@ -12,6 +13,7 @@ mod nodes;
 mod notify;
 pub mod openapi;
 pub mod operations;
+mod outage;
 mod reconcilers;
 mod schedules;
 mod standby;
@@ -31,8 +33,9 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::{ControllerDir, Served};
-use muster_cluster::state::backend;
+use muster_cluster::state::{backend, rollback};
 use muster_server::{Controller, ListenError, Listening};
+use muster_stdx::Supervisor;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -40,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 use crate::commands::CommandLine;
 use crate::interfaces::Interface;
 use crate::operations::Examine;
+use crate::outage::Outage;
 
 pub use crate::notify::NotifyOptions;
 
@@ -116,9 +120,12 @@ async fn add_parts(
     controller: &mut Controller,
     context: &Context,
     options: &Options,
+    outage: Outage,
     program: Program<'_>,
 ) -> Result<Listening, Failure> {
-    let state = state_watch::add(controller, context)?;
+    let state = state_watch::Watched { outage, ..state_watch::add(controller, context)? };
+    // The queue must know of lost commits before it gives out numbers.
+    rollback::check(&*state.store, context).await?;
     let queue = tasks::add(controller, context, options.task_lease)?;
     schedules::add(controller, context, state.clone(), queue.clone());
     reconcilers::add(controller, context, &state, &queue, options)?;
@@ -137,6 +144,20 @@ async fn add_parts(
 
 /// Serves until interrupted.
 pub async fn serve(options: Options, program: Program<'_>, context: &Context) -> Result<ExitStatus, Failure> {
+    backend::require_primary();
+    let supervisor = Supervisor::new();
+    let outage = Outage::watch(&supervisor, options.notify.targets()?, context);
+    let result = Box::pin(serve_in_turn(options, outage, program, context)).await;
+    supervisor.shutdown(Duration::ZERO).await;
+    result
+}
+
+async fn serve_in_turn(
+    options: Options,
+    outage: Outage,
+    program: Program<'_>,
+    context: &Context,
+) -> Result<ExitStatus, Failure> {
     let dir = ControllerDir::of(&context.paths);
     let interrupt = context.reporter.resumable("muster serve")?;
     // An old state is converted only while no controller holds the lock.
@@ -145,11 +166,11 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
     }
     let _lock = dir.lock()?;
     let Some(server) = context.shared()? else {
-        return Box::pin(serve_actively(options, None, program, &interrupt.token, context)).await;
+        return Box::pin(serve_actively(options, outage, None, program, &interrupt.token, context)).await;
     };
     let result = match standby::wait_for_turn(&server, &options.endpoint, program, &interrupt.token, context).await {
         Ok(None) => Ok(ExitStatus::DONE),
-        Ok(elected) => Box::pin(serve_actively(options, elected, program, &interrupt.token, context)).await,
+        Ok(elected) => Box::pin(serve_actively(options, outage, elected, program, &interrupt.token, context)).await,
         Err(failure) => Err(failure),
     };
     match result {
@@ -164,6 +185,7 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
 /// `elected` is `None` unless the state is shared.
 async fn serve_actively(
     mut options: Options,
+    outage: Outage,
     elected: Option<standby::Elected>,
     program: Program<'_>,
     token: &CancellationToken,
@@ -179,7 +201,7 @@ async fn serve_actively(
             (turn, listener)
         })
         .unzip();
-    let nodes = add_parts(&mut controller, context, &options, program).await?;
+    let nodes = add_parts(&mut controller, context, &options, outage, program).await?;
     let identity = identity::open(&dir.authority()?, &options.endpoint)?;
     identity::keep_renewed(&mut controller, &dir, &options.endpoint, identity.tls.clone())?;
     let failed = |error: muster_server::ListenError| {
@@ -207,6 +229,7 @@ pub async fn serve_operations(
     until: CancellationToken,
     context: &Context,
 ) -> Result<(), Failure> {
+    backend::require_primary();
     let mut controller = Controller::new(ControllerDir::of(&context.paths).operators());
     let state = state_watch::add(&mut controller, context)?;
     clusters::add(&mut controller, context, state);

@@ -8,7 +8,6 @@ use anyhow::{Context as _, bail, ensure};
 use muster_api::Event;
 use muster_app::error::Failure;
 use muster_http_api::{ClientSettings, HeaderValue, HttpClient, Method, Proxies, Request, header};
-use muster_types::ClusterName;
 use serde::Serialize;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,7 +24,8 @@ pub struct NotifyOptions {
 #[derive(Debug, Serialize)]
 pub(crate) struct Notification<'a> {
     pub(crate) version: u32,
-    pub(crate) cluster: &'a ClusterName,
+    /// Empty for the database.
+    pub(crate) cluster: &'a str,
     /// A summary, under the key that chat systems show.
     pub(crate) text: String,
     pub(crate) events: &'a [Event],
@@ -98,10 +98,7 @@ async fn run(script: &str, notification: &Notification<'_>, body: &[u8]) -> anyh
     input.write_all(body)?;
     input.rewind()?;
     let mut command = tokio::process::Command::new("/bin/sh");
-    command
-        .args(["-c", script])
-        .env("MUSTER_CLUSTER", notification.cluster.as_str())
-        .env("MUSTER_TEXT", &notification.text);
+    command.args(["-c", script]).env("MUSTER_CLUSTER", notification.cluster).env("MUSTER_TEXT", &notification.text);
     let mut child = command.stdin(input).stdout(Stdio::null()).process_group(0).kill_on_drop(true).spawn()?;
     let Ok(status) = tokio::time::timeout(TIMEOUT, child.wait()).await else {
         if let Some(id) = child.id() {

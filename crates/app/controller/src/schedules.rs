@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) fn add(controller: &mut Controller, context: &Context, state: Watched, queue: TaskQueue) {
     let context = context.quiet();
     controller.service("schedules of clusters", move |token| async move {
-        let Watched { store, mut written } = state;
+        let Watched { store, mut written, .. } = state;
         let mut copied = None;
         while !token.is_cancelled() {
             written.mark_unchanged();

@@ -12,6 +12,8 @@ use muster_store::Store;
 use muster_store_sql::CommitWatcher;
 use tokio::sync::watch;
 
+use crate::outage::Outage;
+
 #[derive(Clone)]
 pub(super) struct Watched {
     /// Kept open while the controller runs: closing the last connection triggers a database cleanup, which every access
@@ -19,12 +21,13 @@ pub(super) struct Watched {
     pub(super) store: Arc<dyn Store>,
     /// Changes with each write. An error of `changed` means that the controller is shutting down.
     pub(super) written: watch::Receiver<()>,
+    pub(super) outage: Outage,
 }
 
 pub(super) fn add(controller: &mut Controller, context: &Context) -> Result<Watched, Failure> {
     let store = context.store()?;
     if let Some(server) = context.shared()? {
-        return Ok(Watched { store, written: server.changes() });
+        return Ok(Watched { store, written: server.changes(), outage: Outage::default() });
     }
     let path = context.paths.database();
     let (sender, written) = watch::channel(());
@@ -36,7 +39,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context) -> Result<Watc
         }
         Ok::<(), Infallible>(())
     });
-    Ok(Watched { store, written })
+    Ok(Watched { store, written, outage: Outage::default() })
 }
 
 async fn notify_of_changes(state: &Path, sender: &watch::Sender<()>) -> io::Result<Infallible> {

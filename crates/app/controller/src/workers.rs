@@ -74,7 +74,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, state: Watched
     controller.service("workers on nodes", move |token| async move {
         let supervisor = Supervisor::new();
         let mut working_clusters = BTreeMap::new();
-        let Watched { store, mut written } = state;
+        let Watched { store, mut written, .. } = state;
         let services = Services { context: &context, host: &host, supervisor: &supervisor };
         while !token.is_cancelled() {
             written.mark_unchanged();

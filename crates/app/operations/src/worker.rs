@@ -23,7 +23,9 @@ use tokio::signal::unix::{SignalKind, signal};
 const GPUS_MAX: u32 = 1024;
 
 /// Variables of the worker's environment that tasks must not see.
-pub const SECRET_VARIABLES: [&str; 3] = ["BROKER", "RESULT_BACKEND", "MUSTER_TOKEN"];
+pub fn secret_variables() -> Vec<&'static str> {
+    [vec!["BROKER", "RESULT_BACKEND", "MUSTER_TOKEN"], muster_cluster::state::backend::credential_variables()].concat()
+}
 
 /// What is not given is taken from this machine.
 pub struct WorkerRequest {
@@ -72,7 +74,8 @@ pub async fn run(
         });
     }
     let reporter = Arc::clone(&context.reporter);
-    let environment = std::env::vars().filter(|(name, _)| !SECRET_VARIABLES.contains(&name.as_str())).collect();
+    let secret = secret_variables();
+    let environment = std::env::vars().filter(|(name, _)| !secret.contains(&name.as_str())).collect();
     let config = Config {
         hello,
         environment,
@@ -84,7 +87,11 @@ pub async fn run(
     supervisor.shutdown(Duration::ZERO).await;
     result.map_err(|error| {
         let hint = "check the error of the queue, and whether it runs the same version of muster";
-        Failure::of(error, hint, ExitStatus::FAILED)
+        let error = anyhow::Error::from(error);
+        let is_forbidden = error.chain().any(|cause| {
+            matches!(cause.downcast_ref(), Some(muster_transport::TransportError::Refused { status: 403, .. }))
+        });
+        Failure::of(error, hint, if is_forbidden { ExitStatus::NO_PERMISSION } else { ExitStatus::FAILED })
     })?;
     Ok(ExitStatus::DONE)
 }

@@ -9,6 +9,7 @@ use muster_app::exit::ExitStatus;
 use muster_app::question::Question;
 use muster_cluster::context::Context;
 use muster_transport::ControllerClient;
+use muster_transport::TransportError;
 use muster_types::Redacted;
 
 use crate::contexts::{Contexts, RemoteAccess};
@@ -20,8 +21,8 @@ const KEY_BYTES_MAX: u64 = 64 * 1024;
 pub async fn add(contexts: &mut Contexts, name: &str, access: RemoteAccess) -> Result<Health, Failure> {
     let health: Result<Health, _> = access.client()?.get("the health", "/api/v1/health").await;
     let health = health.map_err(|error| {
-        let hint = error.hint().to_owned();
-        Failure::of(error, hint, ExitStatus::UNREACHABLE)
+        let (hint, status) = (error.hint().to_owned(), status_of(&error));
+        Failure::of(error, hint, status)
     })?;
     contexts.known.insert(name.to_owned(), access);
     contexts.current = Some(name.to_owned());
@@ -44,6 +45,13 @@ pub async fn trust(contexts: &mut Contexts, name: &str, new: &str) -> Result<(),
     add(contexts, name, access).await?;
     contexts.current = selected;
     contexts.write()
+}
+
+pub fn status_of(error: &TransportError) -> ExitStatus {
+    match error {
+        TransportError::Refused { status: 403, .. } => ExitStatus::NO_PERMISSION,
+        _ => ExitStatus::UNREACHABLE,
+    }
 }
 
 /// `https://host:port`, `host:port`, `host`, `[::1]:port`.

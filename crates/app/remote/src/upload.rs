@@ -17,13 +17,29 @@ use muster_engine::compile::files_of;
 /// Larger files are not uploaded.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// The secrets of cluster files that a command reads, and so sends to a controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SentSecrets {
+    None,
+    WithoutCommands,
+    /// Only those of providers.
+    Credentials,
+    All,
+}
+
+impl SentSecrets {
+    pub fn all_if(configures_nodes: bool) -> Self {
+        if configures_nodes { Self::All } else { Self::None }
+    }
+}
+
 /// Collects all files that the arguments name, and the files that those refer to if they are cluster files or
 /// saved plans. Ignores mistakes in them, which the command reports. For commands that configure nodes, also reads the
 /// secrets of the files.
 pub fn collect(
     args: &[String],
     reading: &ReadOptions,
-    needs_secrets: bool,
+    wanted: SentSecrets,
     context: &Context,
 ) -> Result<Vec<SentFile>, Failure> {
     let args = args.iter().take_while(|word| *word != "--");
@@ -49,9 +65,14 @@ pub fn collect(
         for (file, hosts) in compiled.iter().flat_map(|compiled| &compiled.host_lists) {
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }
-        if let Some(compiled) = compiled.ok().filter(|_| needs_secrets) {
+        if let Some(compiled) = compiled.ok().filter(|_| wanted != SentSecrets::None) {
             commit = origin::commit(&path, context);
-            let of_file = secrets::read_all(&compiled);
+            let of_file = secrets::read_all(&compiled, |secret| match wanted {
+                SentSecrets::None => false,
+                SentSecrets::WithoutCommands => !secrets::is_command(secret),
+                SentSecrets::Credentials => secrets::is_credential(&secret.name.value, &compiled.spec),
+                SentSecrets::All => true,
+            });
             found.extend((!of_file.is_empty()).then(|| (compiled.spec.name.value.clone(), of_file)));
         }
         files.insert(path);

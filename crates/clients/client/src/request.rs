@@ -109,7 +109,8 @@ pub struct File {
     pub path: String,
     /// Base64.
     pub content: String,
-    /// Its permission bits, which a copy keeps; default: those of `rw-r--r--`.
+    /// Its permission bits, which a copy keeps; default: those of `rw-r--r--`. In a copy to nodes, the types of `stat` also
+    /// count: octal 120000 is a link, whose content is its target, and 40000 a folder.
     #[serde(default)]
     pub mode: Option<u16>,
 }

@@ -27,6 +27,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
 pub trait Access: Send + Sync {
+    /// Changes with each boot. `None` if the machine cannot be asked.
+    async fn boot_id(&self, _id: &MachineId) -> Option<String> {
+        None
+    }
+
     /// Must be called before each create.
     async fn user_data(&self, request: &MachineRequest, extras: &Extras) -> Result<String>;
 
@@ -103,6 +108,10 @@ async fn boot_id(session: &Session) -> Option<String> {
 
 #[async_trait]
 impl Access for SshAccess {
+    async fn boot_id(&self, id: &MachineId) -> Option<String> {
+        boot_id(&timeout(ANSWER_TIMEOUT, self.root(id)).await.ok()?.ok()?).await
+    }
+
     async fn user_data(&self, request: &MachineRequest, extras: &Extras) -> Result<String> {
         let key = self.0.routes.logins.public_key().await?;
         self.0.scope.documents().put(&pending(&request.token), [])?;
@@ -129,7 +138,11 @@ impl Access for SshAccess {
         let before = boot_id(&session).await;
         order.await?;
         let ordered = Instant::now();
-        while before.is_some() && boot_id(&session).await == before && ordered.elapsed() < SHUTDOWN_TIMEOUT {
+        while before.is_some() && boot_id(&session).await == before {
+            if ordered.elapsed() > SHUTDOWN_TIMEOUT {
+                let message = format!("it still runs {} minutes after the order", SHUTDOWN_TIMEOUT.as_secs() / 60);
+                return Err(ProviderError::permanent("reboot", message).machine(id));
+            }
             sleep(Duration::from_millis(500)).await;
         }
         Ok(())

@@ -27,4 +27,4 @@ pub use rate::AdaptiveRateLimit;
 pub use redirect::redirect_target;
 pub use resolve::resolve_and_connect;
 pub use retry::{RetryPolicy, Verdict, retry_after};
-pub use tls::{CertificatePin, ClientCertificate, Trust, config as tls_config};
+pub use tls::{CertificatePin, ClientCertificate, Trust, config as tls_config, verifier as tls_verifier};

@@ -49,22 +49,22 @@ pub async fn config(trust: Trust, certificate: Option<ClientCertificate>) -> Res
     made.await.unwrap_or(Err(HttpError::Roots)).map(Arc::new)
 }
 
-fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<ClientConfig, HttpError> {
-    let failed = |source| HttpError::TlsSetup { source };
+/// Reads the files of the authorities.
+pub fn verifier(trust: &Trust) -> Result<Arc<dyn ServerCertVerifier>, HttpError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
+    let of_roots = |roots| {
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+            .build()
+            .map_err(|_| HttpError::Roots)
+    };
     let verifier = |pin| Arc::new(WithoutAuthority { provider: Arc::clone(&provider), pin });
-    let builder = match trust {
-        Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(verifier(None)),
-        Trust::Pinned(pin) => builder.dangerous().with_custom_certificate_verifier(verifier(Some(Arc::clone(pin)))),
+    Ok(match trust {
+        Trust::Anyone => verifier(None),
+        Trust::Pinned(pin) => verifier(Some(Arc::clone(pin))),
         Trust::System => {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if roots.is_empty() {
-                return Err(HttpError::Roots);
-            }
-            builder.with_root_certificates(roots)
+            of_roots(roots)?
         }
         Trust::Files(paths) | Trust::Issuers(paths) => {
             let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
@@ -74,12 +74,21 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
                     listed.push(authority);
                 }
             }
-            let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
-            let usual = usual.map_err(|_| HttpError::Roots)?;
-            let verifier = WithOwnCertificates { usual, listed, checks_name: matches!(trust, Trust::Files(_)) };
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+            Arc::new(WithOwnCertificates {
+                usual: of_roots(roots)?,
+                listed,
+                checks_name: matches!(trust, Trust::Files(_)),
+            })
         }
-    };
+    })
+}
+
+fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<ClientConfig, HttpError> {
+    let failed = |source| HttpError::TlsSetup { source };
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
+    let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier(trust)?);
     let Some(ClientCertificate { certificate, key }) = certificate else { return Ok(builder.with_no_client_auth()) };
     let private_key = PrivateKeyDer::from_pem_file(key).map_err(|source| unusable(key, source))?;
     let own = CertifiedKey::new(

@@ -52,6 +52,22 @@ impl Connection {
         self.is_shared().then(|| self.one("SELECT now_ms()", &[])?.get(0)).transpose()
     }
 
+    /// See [`Server::timeline`]. Empty for a file.
+    pub fn timeline(&self) -> Result<String, Error> {
+        match &self.0 {
+            Backend::Sqlite { .. } => Ok(String::new()),
+            Backend::Postgres(client) => client.timeline(),
+        }
+    }
+
+    /// Differs between two transactions if they were not run by the same start of one server. Costs no request.
+    pub fn server_start(&self) -> Result<String, Error> {
+        match &self.0 {
+            Backend::Sqlite { .. } => Ok(String::new()),
+            Backend::Postgres(client) => client.server_start(),
+        }
+    }
+
     /// Within a transaction, a server may get the statement only with a later one, which then reports its error.
     pub fn execute(&self, sql: &str, parameters: &[&dyn ToParameter]) -> Result<(), Error> {
         match &self.0 {

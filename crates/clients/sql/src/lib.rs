@@ -14,7 +14,7 @@ mod value;
 pub use connection::Connection;
 pub use error::{Cause, DAMAGED, Error};
 pub use key::Key;
-pub use postgres::{CONTROL, HeldLease, LeaseEntry, Moves, Server, Settings};
+pub use postgres::{CONTROL, HeldLease, LeaseEntry, Moves, Server, Settings, promotions_between};
 pub use schema::{Lock, Schema, Table};
 pub use sqlite::{existing, open_error, version_of};
 pub use value::{FromValue, Parameter, Row, ToParameter, Value};

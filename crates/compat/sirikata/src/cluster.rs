@@ -1,5 +1,6 @@
 //! Runs commands of `muster` for one cluster, and describes its nodes as sirikata-cluster does.
 
+use std::io::IsTerminal as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
@@ -115,6 +116,9 @@ impl Cluster<'_> {
     /// Runs the words as a shell command, as `ssh` does, or opens a shell.
     pub(crate) fn ssh(&self, node: &Value, words: &[&str]) -> Result<ExitStatus, Failure> {
         let (name, user) = (node["node"].as_str().unwrap_or_default(), node["username"].as_str().unwrap_or("root"));
+        if words.is_empty() && !std::io::stdin().is_terminal() {
+            return self.run(&["exec", name, "--user", user, "--", "/bin/sh"]);
+        }
         if words.is_empty() {
             return self.run(&["shell", name, "--user", user]);
         }

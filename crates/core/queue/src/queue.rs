@@ -119,6 +119,11 @@ impl Queue {
         Some(self.last_task).filter(|last| last.0 > 0)
     }
 
+    /// The highest numbers that were given out.
+    pub fn last_numbers(&self) -> (TaskId, WorkerId) {
+        (self.last_task, self.last_worker)
+    }
+
     /// The number of results discarded because the run no longer belonged to the worker.
     pub fn late_results(&self) -> u64 {
         self.late_results

@@ -12,6 +12,7 @@ use muster_console::output::Printer;
 use muster_console::output::outcome::summary;
 use muster_operations::lifecycle::down::{DownRequest, Removal, down, preview};
 use muster_plan::Plan;
+use muster_remote::upload::SentSecrets;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -59,7 +60,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     documents: &[DOCUMENTS, &[DocumentType::of::<muster_app::outcome::RunResult<'_>>("down")]],
     execution: |args| {
         let route = if args.dry_run { Route::Look } else { Route::Change };
-        Execution::new(route(Permission::Operate))
+        Execution { secrets: SentSecrets::Credentials, ..Execution::new(route(Permission::Operate)) }
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };

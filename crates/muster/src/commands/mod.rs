@@ -30,6 +30,7 @@ pub(crate) mod info;
 pub(crate) mod init;
 pub(crate) mod inventory;
 pub(crate) mod keys;
+pub(crate) mod list_backups;
 pub(crate) mod logs;
 pub(crate) mod ls;
 pub(crate) mod manual;
@@ -78,6 +79,7 @@ pub(crate) mod up;
 pub(crate) mod upgrade;
 pub(crate) mod uploads;
 pub(crate) mod validate;
+pub(crate) mod verify_backup;
 pub(crate) mod volume;
 pub(crate) mod vpn;
 pub(crate) mod worker;
@@ -195,6 +197,8 @@ commands! {
     Adopt(adopt),
     Backup(backup),
     Restore(restore),
+    ListBackups(list_backups),
+    VerifyBackup(verify_backup),
     Sweep(sweep),
     StateInfo(state_info),
     MoveState(move_state),

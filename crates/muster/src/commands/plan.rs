@@ -15,6 +15,7 @@ use muster_console::output::printer::Tone;
 use muster_engine::FileChange;
 use muster_operations::lifecycle::plan::{self, PlanRequest, PlanResult};
 use muster_operations::lifecycle::up::Source;
+use muster_remote::upload::SentSecrets;
 use muster_types::{NodeName, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -57,6 +58,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     execution: |args| Execution {
         reading: args.reading.options(),
         saved_plan: args.output.clone(),
+        secrets: SentSecrets::WithoutCommands,
         ..Execution::new(Route::Look(Permission::Operate))
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),

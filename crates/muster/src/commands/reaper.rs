@@ -20,5 +20,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: None,
     documents: &[],
     execution: |_| Execution { log: Log::Background, ..Execution::new(Route::Here) },
-    run: Run::Command(|_, context| Box::pin(remove_expired::run(context))),
+    run: Run::Command(|_, context| {
+        muster_cluster::state::backend::require_primary();
+        Box::pin(remove_expired::run(context))
+    }),
 };

@@ -15,7 +15,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 ///
 /// Existing clusters are never overwritten; if only the keys of a cluster were lost, only its keys are restored. Running
 /// nodes are taken over, and then refuse orders from other machines that controlled them since. Changes since the backup
-/// are corrected by the next `muster up`.
+/// are corrected by the next `muster up`. It asks first if a controller is still running one of the clusters.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster state restore monday.muster-backup\n  muster state restore monday.muster-backup demo web"
@@ -23,7 +23,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 pub(crate) struct Args {
     /// The backup file
     file: PathBuf,
-    /// Restore only these clusters, and no tasks or schedules
+    /// Restore only these clusters and the CAs that they use, and no operators, tasks or schedules
     clusters: Vec<ClusterName>,
     /// Restore only this CA of `muster ca`, and only the clusters that are named
     #[arg(long, value_name = "NAME")]

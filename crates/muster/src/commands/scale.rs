@@ -11,6 +11,7 @@ use muster_cluster::file;
 use muster_cluster::run::apply::{ApplyRequest, apply};
 use muster_cluster::run::scale::{RemovalOrder, Wanted};
 use muster_engine::Extent;
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::ApplyArgs;
@@ -46,7 +47,7 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(4)),
     documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("scale")]],
-    execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |_| Execution { secrets: SentSecrets::All, ..Execution::new(Route::Change(Permission::Operate)) },
     run: Run::Command(|args, context| reported(perform(args, context))),
 };
 

@@ -9,6 +9,7 @@ use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_cluster::file;
 use muster_operations::nodes;
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::DrainOptions;
@@ -34,7 +35,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(6)),
     documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("stop")]],
     execution: |args| Execution {
-        needs_secrets: args.file.is_some(),
+        secrets: SentSecrets::all_if(args.file.is_some()),
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| reported(perform(args, context))),

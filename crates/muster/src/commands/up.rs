@@ -9,6 +9,7 @@ use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_operations::lifecycle::up::{Source, up};
 use muster_plan::Batch;
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::{ApplyArgs, FileOption, ReadingArgs};
@@ -52,7 +53,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     ]],
     execution: |args| Execution {
         reading: args.reading.options(),
-        needs_secrets: true,
+        secrets: SentSecrets::All,
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| reported(perform(args, context))),

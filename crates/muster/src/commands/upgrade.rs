@@ -10,6 +10,7 @@ use muster_cluster::file;
 use muster_console::context::CommandContext;
 use muster_operations::upgrade::upgrade;
 use muster_plan::Batch;
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::options::DrainOptions;
@@ -39,7 +40,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(8)),
     documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("upgrade")]],
     execution: |args| Execution {
-        needs_secrets: args.file.is_some(),
+        secrets: SentSecrets::all_if(args.file.is_some()),
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),

@@ -6,6 +6,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_remote::upload;
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run};
 use crate::options::ReadingArgs;
@@ -16,7 +17,7 @@ use crate::options::ReadingArgs;
 pub(crate) struct Args {
     /// The cluster file
     file: String,
-    /// Also read its secrets
+    /// Also run the commands of its secrets
     #[arg(long)]
     secrets: bool,
     #[command(flatten)]
@@ -31,7 +32,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let files = upload::collect(&[format!("--file={}", args.file)], &args.reading.options(), args.secrets, context)?;
+    let secrets = if args.secrets { SentSecrets::All } else { SentSecrets::WithoutCommands };
+    let files = upload::collect(&[format!("--file={}", args.file)], &args.reading.options(), secrets, context)?;
     context.printer.raw(&serde_json::to_vec(&files).map_err(anyhow::Error::from)?);
     Ok(ExitStatus::DONE)
 }

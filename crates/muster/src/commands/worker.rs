@@ -8,7 +8,7 @@ use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::startup::Log;
 use muster_console::values::parse_duration;
-use muster_operations::worker::{self, SECRET_VARIABLES, WorkerRequest, containers};
+use muster_operations::worker::{self, WorkerRequest, containers};
 use muster_sys::cgroup::scope::{Manager, Scope};
 use muster_sys::user::is_root_of_machine;
 use muster_sys::watchdog::Guarded;
@@ -64,8 +64,8 @@ pub(crate) struct Args {
 /// a single thread.
 pub(crate) fn guard(mut args: Args, work: impl FnOnce(Args) -> ExitStatus) -> ExitStatus {
     // Tasks could read the worker's initial environment in /proc.
-    if let Err(error) = muster_sys::environment::hide(&SECRET_VARIABLES) {
-        let hint = "start it without BROKER, RESULT_BACKEND and MUSTER_TOKEN, which tasks could read";
+    if let Err(error) = muster_sys::environment::hide(&worker::secret_variables()) {
+        let hint = format!("start it without {}, which tasks could read", worker::secret_variables().join(", "));
         Printer::new(muster_console::output::Format::Text).failure(&Failure::new(error, hint, ExitStatus::FAILED));
         return ExitStatus::FAILED;
     }

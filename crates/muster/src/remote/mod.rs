@@ -101,7 +101,7 @@ pub(crate) async fn run(
         files: if process.is_some() {
             Vec::new()
         } else {
-            upload::collect(&words, &execution.reading, execution.needs_secrets, context)?
+            upload::collect(&words, &execution.reading, execution.secrets, context)?
         },
         words,
         env: std::env::vars_os()
@@ -147,7 +147,8 @@ fn unreachable(error: TransportError, process: Option<i32>) -> Failure {
         _ if error.hint().is_empty() => "`muster --direct …` works without the controller".to_owned(),
         _ => error.hint().to_owned(),
     };
-    Failure::of(error, hint, ExitStatus::UNREACHABLE)
+    let status = muster_remote::connect::status_of(&error);
+    Failure::of(error, hint, status)
 }
 
 #[cfg(test)]

@@ -148,6 +148,8 @@ fn whatever_is_printed_is_as_published() {
     open.kill().json();
     sandbox.muster(&["status", "nowhere", "--json"]).exits(1).json();
     sandbox.muster(&["down", "--yes", "--json"]).success().json();
+    sandbox.muster(&["state", "backups", ".", "--json"]).success().json();
+    sandbox.muster(&["state", "verify", "kept.muster-backup", "--json"]).success().json();
     sandbox.muster(&["restore", "kept.muster-backup", "--json"]).success().json();
     worker.kill();
     serving.end().success().json_lines();
@@ -160,6 +162,8 @@ fn whatever_is_printed_is_as_published() {
         "monitor",
         "open",
         "restore",
+        "state-backups",
+        "state-verify",
         "rtt",
         "serve",
         // In the tests of plug-ins.

@@ -17,6 +17,7 @@ mod python;
 mod schedules;
 mod shared;
 mod tasks;
+mod team;
 mod web;
 mod workers;
 

@@ -326,3 +326,17 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
     wait_for("the removal", PATIENCE, || (user.muster("down --yes").code == 0).then_some(()));
     user.assert_nothing_left();
 }
+
+#[test]
+#[ignore = "soak controllers"]
+fn a_backup_is_tried_while_its_controller_runs() {
+    let user = User::with_image();
+    user.file("groups: { web: }");
+    user.muster("up").success();
+    guide::run_script(
+        &user.sandbox,
+        &guide::scripts(&["recipes/site/functions", "controller/team/functions", "controller/team/drill"]),
+    );
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}

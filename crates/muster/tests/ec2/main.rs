@@ -12,6 +12,7 @@ mod hosts;
 #[path = "../slurm/jobs.rs"]
 mod jobs;
 mod occopus;
+mod promotions;
 mod reverts;
 mod simulated;
 mod sirikata;

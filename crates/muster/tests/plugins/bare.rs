@@ -157,3 +157,14 @@ fn healing_replaces_a_machine_that_cannot_be_rebooted() {
     controller.kill();
     lab.down();
 }
+
+#[test]
+#[ignore = "soak plugins"]
+fn provider_test_fails_if_machines_ignore_a_reboot() {
+    let lab = Lab::up("groups: { web: { count: 0..1 } }");
+    write_program(&lab.cloud.machines.image(Some(IMAGE)).join("usr/local/bin"), "reboot", "true");
+    let case = muster_provider::contract::names().into_iter().find(|case| case.contains("reboot")).unwrap();
+    let test = lab.sandbox.start(&["provider", "test", "bare", "--yes", "--only", case]);
+    assert_says(&test.wait_within(std::time::Duration::from_mins(15)).exits(1), "it still runs");
+    lab.down();
+}

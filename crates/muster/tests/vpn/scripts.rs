@@ -61,3 +61,29 @@ fn unusual_names_keys_and_restores_neither_lock_out_nor_leave_access() {
 fn a_theft_ends_sessions_and_excludes_a_node_that_is_lost_on_the_way() {
     run("theft", &["hub1", "hub2"]);
 }
+
+#[test]
+#[ignore = "soak controllers"]
+fn a_host_that_the_database_has_forgotten_is_adopted() {
+    let lab = Lab::new(&["hub1", "hub2"]);
+    let mut postgres = muster_testkit::Postgres::start();
+    postgres.admit(&lab.sandbox);
+    let script = |text: &str| {
+        let sites = lab.sites.config().parent().unwrap().display().to_string();
+        guide::run_script(
+            &lab.sandbox,
+            &format!("sites={sites}\n{}{text}", guide::scripts(&["vpn/scripts/functions"])),
+        );
+    };
+    let up = |hosts: &str| {
+        script(&format!(
+            "describe 'groups: {{ n: {{ hosts: [{hosts}], cloud_init: {{ runcmd: [echo >>/srv/runs] }} }} }}'; muster up --yes"
+        ));
+    };
+
+    up("hub1");
+    script(&format!("muster state move {} --key-file store.key", postgres.url()));
+    postgres.undo(|| up("hub2, hub1"));
+    up("hub2, hub1");
+    script("at hub2 'test $(wc -l </srv/runs) = 1'; muster plan --detailed-exitcode; muster down --yes");
+}

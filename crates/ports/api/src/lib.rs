@@ -34,7 +34,7 @@ pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health,
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
 pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal, SETTLE_SHARED, SharedRequest};
-pub use load::{LOAD, LoadReply};
+pub use load::{LOAD, LOAD_FOR_CONTROLLER, LoadReply};
 pub use membership::{
     Answer, FORGET_NODES, GOSSIP_PORT, GossipConfig, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply,
     KeysRequest, MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, QueryEvent,

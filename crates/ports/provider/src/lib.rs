@@ -258,3 +258,8 @@ pub trait Dialer: Send + Sync {
         None
     }
 }
+
+/// Begins the names of a provider's environment variables: `MY_CLOUD_` for `my-cloud`.
+pub fn variable_prefix(provider: &str) -> String {
+    format!("{}_", provider.to_uppercase().replace('-', "_"))
+}

@@ -1,7 +1,7 @@
 //! Runs the controller: one API on all its sockets, and background services. Parts of the program add their routes and
 //! services before it starts.
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,7 @@ pub struct Controller {
     metrics: Registry,
     refreshes: Vec<Refresh>,
     services: Vec<Service>,
+    health: Arc<dyn Fn() -> Result<String, String> + Send + Sync>,
 }
 
 impl Controller {
@@ -67,7 +68,8 @@ impl Controller {
         let invitations = Arc::clone(&door.invitations);
         let metrics = Registry::with_prefix("muster");
         let (api, refreshes, services) = (Router::new(), Vec::new(), Vec::new());
-        let mut controller = Self { door, api, metrics, refreshes, services };
+        let mut controller =
+            Self { door, api, metrics, refreshes, services, health: Arc::new(|| Ok("ok\n".to_owned())) };
         let started_at = Timestamp::now();
         // All authenticated callers may see their own name and role.
         controller.guard(None, Router::new().route("/api/v1/health", get(health)).with_state(started_at));
@@ -92,7 +94,7 @@ impl Controller {
 
     /// Describes the routes that every controller has.
     pub fn describe(api: &mut Description) {
-        api.add("GET /health", "alive", "Health check of the controller").returns_as::<String>(200, "text/plain");
+        api.add("GET /health", "alive", "Health check of the controller").note("The text is `ok`, or a warning if clusters cannot be observed or controlled. Without the database, the status is 503.").returns_as::<String>(200, "text/plain");
         api.add("GET /metrics", "metrics", "Metrics for Prometheus")
             .needs(Permission::Read)
             .returns_as::<String>(200, "application/openmetrics-text");
@@ -122,6 +124,11 @@ impl Controller {
     /// The registry for everything that `/metrics` shows; names get the prefix `muster_`.
     pub fn metrics(&mut self) -> &mut Registry {
         &mut self.metrics
+    }
+
+    /// Sets the text of `/health`, which everybody can read. An error has the status 503.
+    pub fn report_health(&mut self, health: impl Fn() -> Result<String, String> + Send + Sync + 'static) {
+        self.health = Arc::new(health);
     }
 
     /// Adds a function that runs before metrics are returned, for values that are only computed on request.
@@ -162,7 +169,10 @@ impl Controller {
         self.routes(Permission::Read, Router::new().route("/metrics", get(show_metrics)).with_state(metrics));
         let router = self
             .api
-            .route("/health", get(async || "ok\n"))
+            .route(
+                "/health",
+                get(move || ready((self.health)().map_err(|text| (StatusCode::SERVICE_UNAVAILABLE, text)))),
+            )
             .fallback(page_or_not_found)
             .layer(middleware::from_fn(errors_as_json))
             .layer(middleware::from_fn(refuse_oversized))

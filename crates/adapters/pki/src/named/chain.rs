@@ -7,9 +7,9 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_crl;
 use x509_parser::revocation_list::CertificateRevocationList;
 
+use super::CaKey;
 use super::key::parsed;
 use super::signature::{has_known_algorithm, is_issued_by, is_signed_with};
-use super::{CaError, CaKey};
 use crate::subject::Subject;
 use crate::{certificate_validity, der};
 

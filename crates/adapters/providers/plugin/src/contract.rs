@@ -37,7 +37,7 @@ impl ContractRun {
         if case == CONSOLE_CASE && !provider.machines.client.has("console") {
             return Ok(Outcome::Skipped("the plug-in has no operation `console`".to_owned()));
         }
-        let machines = Arc::clone(&provider.machines);
+        let (machines, access) = (Arc::clone(&provider.machines), Arc::clone(&provider.access));
         let (factory, context) = (self.factory.clone(), self.context.clone());
         let fixture = Fixture::new(provider, self.request.clone())
             // The agent expects TLS, and so answers this with an alert.
@@ -47,7 +47,15 @@ impl ContractRun {
                 let (factory, context) = (factory.clone(), context.clone());
                 Box::pin(async move { factory.open(context).await })
             }));
-        let fixture = Fixture { patience: Duration::from_mins(6), limit: Duration::from_mins(45), ..fixture };
+        let fixture = Fixture {
+            boot_id: Some(Arc::new(move |id| {
+                let access = Arc::clone(&access);
+                Box::pin(async move { access.boot_id(&id).await })
+            })),
+            patience: Duration::from_mins(6),
+            limit: Duration::from_mins(45),
+            ..fixture
+        };
         Ok(contract::run_case(case, fixture).await.outcome)
     }
 

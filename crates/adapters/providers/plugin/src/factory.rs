@@ -1,4 +1,4 @@
-//! Registers a plug-in as a provider. Only opening it runs the program.
+//! Registers a plug-in as a provider. Reading a cluster file never runs the program.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,7 +56,10 @@ impl PluginFactory {
         };
         let transport: Arc<dyn Transport> = match connection.transport {
             Some(transport) => transport,
-            None => Arc::new(Process(self.plugin.path.to_owned())),
+            None => Arc::new(Process {
+                program: self.plugin.path.to_owned(),
+                withheld: settings.withheld_variables(&earlier, self.plugin.name),
+            }),
         };
         let client = Client::new(self.plugin.name, transport, settings, context.credentials);
         // Commands that need no machine of a broken plug-in still work. Each later call asks again, and reports the error.
@@ -84,6 +87,23 @@ impl Factory for PluginFactory {
 
     fn credentials(&self, block: Option<&Tree>) -> Vec<String> {
         settings::read(block).0.credentials.into_values().collect()
+    }
+
+    fn works_from_any_machine(&self) -> bool {
+        let process = Arc::new(Process { program: self.plugin.path.to_owned(), withheld: Vec::new() });
+        let client =
+            Client::new(self.plugin.name, process, settings::Settings::default(), std::collections::BTreeMap::new());
+        let ask = || {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .ok()?
+                .block_on(client.describe())
+                .ok()?;
+            Some(client.description()?.works_from_any_machine)
+        };
+        // The caller's thread may be running a runtime already.
+        std::thread::scope(|scope| scope.spawn(ask).join()).is_ok_and(|answer| answer == Some(true))
     }
 
     fn access_keys(&self) -> &'static [&'static str] {

@@ -34,13 +34,22 @@ pub trait Transport: Send + Sync {
     async fn run(&self, operation: &str, request: &str) -> io::Result<Ended>;
 }
 
-pub(crate) struct Process(pub(crate) PathBuf);
+pub(crate) struct Process {
+    pub(crate) program: PathBuf,
+    /// The beginnings of the variables that it does not get.
+    pub(crate) withheld: Vec<String>,
+}
 
 #[async_trait]
 impl Transport for Process {
     async fn run(&self, operation: &str, request: &str) -> io::Result<Ended> {
         let mut command = tokio::process::Command::new("/bin/sh");
-        command.args(["-c", WATCHDOG, "sh"]).arg(&self.0).arg(operation).process_group(0);
+        command.args(["-c", WATCHDOG, "sh"]).arg(&self.program).arg(operation).process_group(0);
+        for (name, _) in std::env::vars_os() {
+            if self.withheld.iter().any(|start| name.to_string_lossy().to_uppercase().starts_with(start)) {
+                command.env_remove(name);
+            }
+        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let (Some(mut stdin), Some(stdout), Some(stderr)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())

@@ -23,6 +23,8 @@ pub(crate) struct Description {
     pub(crate) operations: BTreeSet<String>,
     pub(crate) visible_within_s: u64,
     pub(crate) concurrency: Option<usize>,
+    #[serde(default)]
+    pub(crate) works_from_any_machine: bool,
 }
 
 /// The answer to `list`.

@@ -29,6 +29,15 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// The controller's variables must not go where an operator's new settings say.
+    pub(crate) fn withheld_variables(&self, earlier: &Self, plugin: &str) -> Vec<String> {
+        let is_unchanged = self.credentials == earlier.credentials && self.passed_on == earlier.passed_on;
+        if is_unchanged || !AuthData::is_for_remote_operator() {
+            return Vec::new();
+        }
+        [plugin, "aws", "os"].map(muster_provider::variable_prefix).into()
+    }
+
     /// Any other setting may say where the plug-in sends the credentials. A file that an operator has sent does not help: it is gone
     /// after the command, and the controller would then use its own.
     pub(crate) fn require_owner_for_auth_data(&self, earlier: &Self) -> Result<()> {

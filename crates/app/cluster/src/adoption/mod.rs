@@ -28,7 +28,7 @@ use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
 use crate::state::versions;
-use crate::state::{backlog, lost_keys};
+use crate::state::{backlog, lost_keys, rollback};
 use survey::Survey;
 use takeover::Takeover;
 
@@ -121,6 +121,24 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     let result = Box::pin(work).await;
     engine.release().await?;
     result
+}
+
+/// Records the hosts of the file that a shared database has forgotten. Changes nothing on them.
+pub async fn forgotten_hosts(compiled: &mut Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
+    let (Some(hosts), Some(_)) = (opened.providers.existing_hosts(), context.shared()?) else { return Ok(()) };
+    rollback::check(&*opened.store, context).await?;
+    let is_outdated = outdated::is_set(&context.pki(&opened.name))?;
+    let Some(tag) = own_tag(opened).await?.filter(|_| is_outdated) else { return Ok(()) };
+
+    let engine = opened.engine("adopt", EngineOptions::default())?.engine;
+    lease::take(&engine, &opened.name, context).await?;
+    let work = async {
+        let permit = DirectGoal::Adopt.permit(&engine, opened, context).await?;
+        reconnect(&permit, &survey(opened, compiled, context).await?, &tag, hosts, context).await
+    };
+    let result = Box::pin(work).await;
+    engine.release().await?;
+    result.and_then(|()| number_as_recorded(compiled, &opened.providers))
 }
 
 /// Nodes on existing hosts that the provider has no record of, as after restoring a backup of an older version.
@@ -237,7 +255,7 @@ async fn recover(
         }
         Err(failure) => context.reporter.warning(&format!("{}; the next `muster up` needs it", failure.message())),
     }
-    known.extend(secrets::look(compiled, context.local_commands));
+    known.extend(secrets::look(compiled, context));
     let recovered = permit.recover(engine, compiled, &known, &missing, applied).await?;
     for name in &recovered.succeeded {
         context

@@ -150,7 +150,7 @@ impl Takeover<'_> {
 
     /// The secrets that the file names, as far as this machine has them, and those that services use.
     fn readable_secrets(&self) -> Result<BTreeMap<String, Redacted<String>>, Failure> {
-        let mut found = secrets::look(self.compiled, self.context.local_commands);
+        let mut found = secrets::look(self.compiled, self.context);
         for host in &self.foreign {
             found.extend(host.json::<BTreeMap<_, _>>(SERVICE_SECRETS)?.unwrap_or_default());
         }

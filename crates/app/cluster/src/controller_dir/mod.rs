@@ -81,7 +81,17 @@ impl ControllerDir {
         // Commands get the path with symbolic links resolved.
         let whole = self.folder.canonicalize().map(|folder| Self { folder, ..self.clone() }.files());
         let places = [Some(self.files()), whole.ok()];
-        let mut parts = places.iter().flatten().find_map(|place| file.strip_prefix(place).ok())?.components();
+        // With a shared state, another controller may have received it.
+        let own = self.files();
+        let ending: PathBuf = own.iter().skip(own.iter().count().saturating_sub(3)).collect();
+        let of_other = file.ancestors().filter(|place| place.ends_with(&ending)).last();
+        let mut parts = places
+            .iter()
+            .flatten()
+            .map(PathBuf::as_path)
+            .chain(of_other)
+            .find_map(|place| file.strip_prefix(place).ok())?
+            .components();
         let caller = parts.next()?.as_os_str().to_string_lossy().into_owned();
         parts.next()?;
         Some(Sent { caller, path: Path::new("/").join(parts) })

@@ -1,6 +1,7 @@
 //! Compiles the current version of a cluster. The controller uses it, so that edits have no effect until the next `up`;
 //! so do commands that cannot rely on the original file.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use muster_engine::compile::Compiled;
 use muster_stdx::{FileLock, LockMode, write_atomic};
 use muster_store::{ClusterRecord, Revision};
 use muster_types::ClusterName;
+use muster_types::Redacted;
 
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
@@ -90,6 +92,17 @@ fn gone(record: &ClusterRecord, context: &Context) -> Failure {
         format!("the file that cluster {name} was created from was not found: {}", shown(file, context))
     };
     Failure::usage(message, "give its file with `--file FILE`")
+}
+
+/// Only a file of this machine's owner says where they are read here; for an uploaded one, its client sends them.
+pub(crate) fn current_credentials(
+    record: &ClusterRecord,
+    context: &Context,
+) -> Result<BTreeMap<String, Redacted<String>>, Failure> {
+    let Ok(applied) = compile(record, context) else { return Ok(BTreeMap::new()) };
+    let file = Path::new(&record.file);
+    let is_own = file.is_file() && ControllerDir::of(&context.paths).sent(file).is_none();
+    super::secrets::current_credentials(&applied, file.parent().filter(|_| is_own), context)
 }
 
 /// The file of which this one is the saved copy, or else this one.

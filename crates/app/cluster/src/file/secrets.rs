@@ -29,9 +29,10 @@ type Found = BTreeMap<String, Result<String, String>>;
 pub const SENT: &str = ".muster/secrets.json";
 
 /// Reads all secrets on the client, for a remote controller, which reads none itself.
-pub fn read_all(compiled: &Compiled) -> Found {
+pub fn read_all(compiled: &Compiled, is_wanted: impl Fn(&SecretSpec) -> bool) -> Found {
     compiled
         .brought_secrets()
+        .filter(|(secret, _)| is_wanted(secret))
         .map(|(secret, folder)| (secret.name.value.clone(), read(&secret.source, folder)))
         .collect()
 }
@@ -61,11 +62,12 @@ fn sent(compiled: &Compiled, context: &Context) -> Result<Found, Failure> {
 
 /// Secrets for read-only commands: those that can be read without running a command. For the others, templates see the last
 /// known value or a placeholder.
-pub fn look(compiled: &Compiled, running: LocalCommands) -> UploadedSecrets {
+pub fn look(compiled: &Compiled, context: &Context) -> UploadedSecrets {
+    let sent = sent(compiled, context).unwrap_or_default();
     let without_commands = |(secret, folder): (&SecretSpec, &Path)| {
         let value = match &secret.source {
+            _ if context.local_commands == LocalCommands::Denied => sent.get(&secret.name.value)?.clone().ok()?,
             SecretSource::Command(_) => return None,
-            _ if running == LocalCommands::Denied => return None,
             source => read(source, folder).ok()?,
         };
         Some((secret.name.value.clone(), Redacted::new(value)))
@@ -82,6 +84,7 @@ pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<U
     let mut sent = sent(compiled, context)?;
     for (secret, folder) in compiled.brought_secrets() {
         let name = &secret.name.value;
+        let is_unsent = refused && !sent.contains_key(name);
         let value = if refused {
             sent.remove(name).unwrap_or_else(|| Err(ELSEWHERE.to_owned()))
         } else {
@@ -89,7 +92,7 @@ pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<U
         };
         let value = match (value, &secret.source, kept.get(name)) {
             (Ok(value), ..) => value,
-            (Err(_), _, Some(_)) if refused => continue,
+            (Err(_), _, Some(_)) if is_unsent => continue,
             (Err(_), SecretSource::Env(_), Some(_)) => continue,
             (Err(reason), ..) => {
                 wrong.push(unreadable(secret, &reason));
@@ -146,7 +149,27 @@ pub(crate) fn store_changed(compiled: &Compiled, context: &Context) -> Result<()
     Ok(())
 }
 
-fn is_credential(name: &str, spec: &ClusterSpec) -> bool {
+/// The current values of the credentials of providers in an applied file, as far as they can be read.
+pub(crate) fn current_credentials(
+    applied: &Compiled,
+    folder: Option<&Path>,
+    context: &Context,
+) -> Result<UploadedSecrets, Failure> {
+    let (mut sent, mut found) = (sent(applied, context)?, UploadedSecrets::new());
+    let folder = folder.filter(|_| context.local_commands == LocalCommands::Allowed);
+    for (secret, _) in applied.brought_secrets().filter(|(secret, _)| is_credential(&secret.name.value, &applied.spec))
+    {
+        let value = sent.remove(&secret.name.value).or_else(|| Some(read(&secret.source, folder?)));
+        found.extend(value.and_then(Result::ok).map(|value| (secret.name.value.clone(), Redacted::new(value))));
+    }
+    Ok(found)
+}
+
+pub fn is_command(secret: &SecretSpec) -> bool {
+    matches!(secret.source, SecretSource::Command(_))
+}
+
+pub fn is_credential(name: &str, spec: &ClusterSpec) -> bool {
     let of_groups = spec.groups.iter().flat_map(|group| group.blocks.values());
     spec.blocks.values().chain(of_groups).any(|block| mentions(block, name))
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use muster_app::env::{STORE, STORE_KEY_FILE};
 use muster_app::error::Failure;
@@ -24,10 +25,12 @@ use super::holder::holder;
 pub const SQLITE: &str = "sqlite";
 const CONFIGURATION: &str = "store.json";
 const MARKER: &str = "shared-state.json";
+const TIMELINE: &str = "shared-state.timeline";
 const FOLDER_ID: &str = "folder-id";
 /// The variables of libpq for a child process, as JSON. Its own may be meant for other databases, such as those of a cluster.
 const PASSED_VARIABLES: &str = "MUSTER_STORE_VARIABLES";
 
+static NEEDS_PRIMARY: AtomicBool = AtomicBool::new(false);
 static CHOSEN: Mutex<Option<Chosen>> = Mutex::new(None);
 
 /// What this process uses for a state folder.
@@ -59,6 +62,20 @@ pub fn server(paths: &Paths) -> Result<Option<Server>, StoreError> {
         *chosen = Some(Chosen { folder: paths.state.clone(), shared: choose(paths)? });
     }
     Ok(chosen.as_ref().and_then(|chosen| chosen.shared.as_ref()).map(|(_, server)| server.clone()))
+}
+
+/// For a process that runs for long: after connecting to a replica, it could never write.
+pub fn require_primary() {
+    NEEDS_PRIMARY.store(true, Ordering::Relaxed);
+}
+
+/// The variables that open the state. Those of libpq are meant for other databases if none is configured.
+pub fn credential_variables() -> Vec<&'static str> {
+    let mut names = vec![STORE, STORE_KEY_FILE, PASSED_VARIABLES];
+    if !matches!(Configured::read(), Ok(None)) {
+        names.extend(["PGPASSWORD", "PGPASSFILE", "PGSERVICE", "PGSERVICEFILE", "PGSSLCERT", "PGSSLKEY"]);
+    }
+    names
 }
 
 /// Whether the folder has been used with a shared state.
@@ -143,11 +160,11 @@ fn choose(paths: &Paths) -> Result<Option<(Configured, Server)>, StoreError> {
 /// Checks what `server` would, but changes nothing. Describes the database, if one is configured.
 pub fn examine(paths: &Paths) -> Result<Option<String>, StoreError> {
     let Some(configured) = configured_for(paths)? else { return Ok(None) };
-    let (marker, settings) = (marker_for_joining(paths)?, configured.settings()?);
+    let (marker, settings) = (marker_for_joining(paths)?, configured.settings(paths)?);
     let location = settings.location();
     let server = Server::existing(settings, &Key::read(&configured.key_file)?)?;
     marker.map_or(Ok(()), |marker| marker.require(server.as_ref().map(Server::id), &location, paths))?;
-    server.as_ref().map(Server::require_present).transpose()?;
+    server.as_ref().map(Server::rehearse).transpose()?;
     Ok(Some(if server.is_some() { location } else { format!("{location}, which has no state yet") }))
 }
 
@@ -165,7 +182,7 @@ fn configured_for(paths: &Paths) -> Result<Option<Configured>, StoreError> {
 /// Connects, and makes sure that the folder belongs to that state.
 pub(super) fn join(paths: &Paths, configured: &Configured) -> Result<Server, StoreError> {
     let marker = marker_for_joining(paths)?;
-    let server = configured.connect()?;
+    let server = configured.connect(paths)?;
     if let Some(marker) = marker {
         marker.require(Some(server.id()), &server.location(), paths)?;
     } else {
@@ -220,15 +237,17 @@ impl Configured {
         Ok(Some(Self { url, key_file: std::path::absolute(key_file).map_err(on_disk)? }))
     }
 
-    pub(super) fn connect(&self) -> Result<Server, StoreError> {
-        Ok(Server::open(self.settings()?, &Key::read(&self.key_file)?)?)
+    pub(super) fn connect(&self, paths: &Paths) -> Result<Server, StoreError> {
+        create_private_dir(&paths.state).map_err(on_disk)?;
+        Ok(Server::open(self.settings(paths)?, &Key::read(&self.key_file)?)?)
     }
 
-    fn settings(&self) -> Result<Settings, Error> {
+    fn settings(&self, paths: &Paths) -> Result<Settings, Error> {
         let variables = libpq_variables();
         let variable =
             |name: &str| if name == "HOME" { std::env::var(name).ok() } else { variables.get(name).cloned() };
-        Settings::new(self.url.expose(), &variable)
+        let settings = Settings::new(self.url.expose(), &variable)?.with_timeline_in(paths.state.join(TIMELINE));
+        Ok(if NEEDS_PRIMARY.load(Ordering::Relaxed) { settings.without_replicas() } else { settings })
     }
 
     /// Returns the file.

@@ -80,9 +80,11 @@ pub(super) fn file_has_tasks(path: &Path) -> Result<bool, StoreError> {
 /// Returns files with the records and the queue as they were at one moment.
 fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreError> {
     let (records, queue) = (folder.join("records.db"), folder.join(QUEUE_FILE));
-    let source = server.connection(&QUEUE)?;
+    let source = server.connection(&RECORDS)?;
+    // A read-only server could not create the tables.
+    let has_queue = server.has(&QUEUE)?;
     source.begin_snapshot()?;
-    for (schema, path) in [(&RECORDS, &records), (&QUEUE, &queue)] {
+    for (schema, path) in [(&RECORDS, &records)].into_iter().chain(has_queue.then_some((&QUEUE, &queue))) {
         let file = Connection::open(path, schema)?;
         file.transaction(Durability::ProcessCrash, || schema.copy(&source, &file))?;
     }

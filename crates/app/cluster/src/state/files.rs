@@ -75,7 +75,7 @@ pub(super) fn document_name(path: &str, content: &[u8]) -> Option<String> {
         ["audit.jsonl" | "audit.old.jsonl"] => log("orders"),
         ["audit-tasks.jsonl" | "audit-tasks.old.jsonl"] => log("tasks"),
         ["controller", "pki", "lock"]
-        | ["clusters", _, "pki", "lock" | "tickets"]
+        | ["clusters", _, "pki", "lock" | "tickets" | "promotion"]
         | [HISTORY, ..]
         | ["operations", "requests", _]
         | ["clusters", _, HOME] => None,

@@ -73,6 +73,15 @@ pub(crate) fn claim(cluster: &ClusterName, uses: &Uses, context: &Context) -> Re
     require_here(cluster, context)
 }
 
+/// A newer version of a plug-in may work from any machine.
+pub(crate) fn release_if_unneeded(cluster: &ClusterName, uses: &Uses, context: &Context) -> Result<(), Failure> {
+    let documents = context.documents_of(cluster);
+    if context.shared()?.is_some() && documents.contains(HOME)? && !uses.needs_home(context) {
+        documents.remove(HOME)?;
+    }
+    Ok(())
+}
+
 /// `documents` are those of the cluster.
 pub(super) fn other_than(paths: &Paths, documents: &Documents) -> Result<Option<String>, Failure> {
     let Some(Home { folder_id, name }) = documents.json(HOME)? else { return Ok(None) };

@@ -53,7 +53,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
         migration::run(paths)?;
     }
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
-    let server = if is_marked { backend::join(paths, &configured)? } else { configured.connect()? };
+    let server = if is_marked { backend::join(paths, &configured)? } else { configured.connect(paths)? };
     let target = connect(&server)?;
     let moves = lock(&target)?;
     if is_marked {

@@ -3,22 +3,26 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use muster_api::{Condition, StatusDocument};
+use muster_api::{Condition, HealthState, StatusDocument};
 use muster_cluster::health::record::unobservable;
 use muster_types::ClusterName;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
+use crate::outage::{self, Outage};
+
 /// A cluster without a status cannot be observed.
 pub(super) fn encode(
     encoder: &mut DescriptorEncoder<'_>,
     clusters: &[(&ClusterName, Option<&StatusDocument>)],
+    outage: &Outage,
 ) -> fmt::Result {
     let unknown = vec![unobservable("")];
     let conditions = clusters.iter().flat_map(|(cluster, status)| {
         status.map_or(&unknown, |status| &status.conditions).iter().map(|condition| (cluster.as_str(), condition))
     });
-    let conditions: Vec<(&str, &Condition)> = conditions.collect();
+    let of_database = outage.is_under_way().then(|| outage::condition(HealthState::Failed, ""));
+    let conditions: Vec<(&str, &Condition)> = conditions.chain(of_database.iter().map(|it| ("", it))).collect();
     let mut family =
         encoder.encode_descriptor("health", "1 for the current state of each resource", None, MetricType::Gauge)?;
     for (cluster, Condition { kind, name, state, .. }) in &conditions {

@@ -38,6 +38,8 @@ const SPAN_DEFAULT_S: u32 = 3600;
 pub(crate) fn add(controller: &mut Controller, context: &Context, state: &Watched, queue: &TaskQueue) -> Monitor {
     let monitor = Monitor::new(context, state);
     controller.metrics().register_collector(Box::new(monitor.clone()));
+    let observed = monitor.clone();
+    controller.report_health(move || observed.health());
     let routes = Router::new()
         .route("/api/v1/clusters/{name}/overview", get(overview))
         .route("/api/v1/clusters/{name}/history", get(cluster_history))

@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_types::{ClusterName, NodeName, Timestamp};
+use muster_types::{ClusterName, NodeName, ResourceKind, Timestamp};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -36,8 +36,8 @@ pub(crate) struct Monitor {
     pub(super) context: Context,
     state: Watched,
     clusters: Arc<Mutex<BTreeMap<ClusterName, Arc<Samples>>>>,
-    /// Clusters whose last measurement for the history has failed.
-    unobservable: Arc<Mutex<BTreeSet<ClusterName>>>,
+    /// Whether the last measurement for the history has succeeded.
+    observable: Arc<Mutex<BTreeMap<ClusterName, bool>>>,
 }
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Samples {
 
 impl Monitor {
     pub(super) fn new(context: &Context, state: &Watched) -> Self {
-        Self { context: context.clone(), state: state.clone(), clusters: Arc::default(), unobservable: Arc::default() }
+        Self { context: context.clone(), state: state.clone(), clusters: Arc::default(), observable: Arc::default() }
     }
 
     /// Returns the latest sample at once, unless it is the one of the time `after`: then waits for the next.
@@ -96,8 +96,8 @@ impl Monitor {
     /// Adds the current load of a cluster and its nodes to their history.
     pub(crate) async fn record(&self, cluster: &ClusterName) -> Result<(), Failure> {
         let sample = self.measure(cluster, VIEWER_INTERVAL * 2, Purpose::History).await;
-        let sample = sample.inspect_err(|_| self.unobservable.lock().extend([cluster.clone()]))?;
-        self.unobservable.lock().remove(cluster);
+        self.observable.lock().insert(cluster.clone(), sample.is_ok());
+        let sample = sample?;
         // Its folder is about to be deleted.
         if self.state.store.cluster(cluster).await?.is_none_or(|record| record.removing) {
             return Ok(());
@@ -110,7 +110,34 @@ impl Monitor {
 
     pub(crate) fn forget(&self, cluster: &ClusterName) {
         self.clusters.lock().remove(cluster);
-        self.unobservable.lock().remove(cluster);
+        self.observable.lock().remove(cluster);
+    }
+
+    fn latest(&self) -> Vec<Latest> {
+        self.clusters.lock().values().filter_map(|samples| samples.younger_than(AGE_MAX)).collect()
+    }
+
+    /// Also those whose measurement hangs.
+    fn unobservable(&self, latest: &[Latest]) -> Vec<ClusterName> {
+        let measured: BTreeSet<&ClusterName> = latest.iter().map(|latest| &latest.sample.status.cluster).collect();
+        let mut all = self.observable.lock().clone();
+        all.retain(|cluster, has_succeeded| {
+            self.state.outage.is_under_way() || !*has_succeeded || !measured.contains(cluster)
+        });
+        all.into_keys().collect()
+    }
+
+    /// Names nothing, since it needs no authentication.
+    pub(super) fn health(&self) -> Result<String, String> {
+        if self.state.outage.is_under_way() {
+            return Err("failed: the database cannot be used\n".to_owned());
+        }
+        let latest = self.latest();
+        let mut conditions = latest.iter().flat_map(|latest| &latest.sample.status.conditions);
+        if conditions.any(|it| it.key() == (ResourceKind::File, "owner")) || !self.unobservable(&latest).is_empty() {
+            return Ok("warning: a cluster cannot be observed, or has another owner\n".to_owned());
+        }
+        Ok("ok\n".to_owned())
     }
 
     /// The history is in the cluster's folder, and so is removed with the cluster.
@@ -173,12 +200,11 @@ fn write(folder: &Path, before: Option<&Sample>, sample: &Sample) -> io::Result<
 
 impl Collector for Monitor {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let all: Vec<Latest> =
-            self.clusters.lock().values().filter_map(|samples| samples.younger_than(AGE_MAX)).collect();
-        let unobservable = self.unobservable.lock().clone();
+        let all = self.latest();
+        let unobservable = self.unobservable(&all);
         let statuses = all.iter().map(|latest| (&latest.sample.status.cluster, Some(&latest.sample.status)));
         let statuses: BTreeMap<_, _> = statuses.chain(unobservable.iter().map(|cluster| (cluster, None))).collect();
-        health_metrics::encode(&mut encoder, &Vec::from_iter(statuses))?;
+        health_metrics::encode(&mut encoder, &Vec::from_iter(statuses), &self.state.outage)?;
         for series in SERIES {
             let name = format!("node_{}", series.name);
             let mut family = encoder.encode_descriptor(&name, series.help, None, MetricType::Gauge)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use muster_api::{LOAD, StatusDocument};
+use muster_api::{LOAD_FOR_CONTROLLER, StatusDocument};
 use muster_app::error::Failure;
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
@@ -119,7 +119,7 @@ async fn read_load(opened: &Opened, status: &StatusDocument) -> Result<BTreeMap<
     let agents = &Agents::new(opened)?;
     let asked = futures_util::stream::iter(nodes).map(|node| async move {
         let client = agents.of(&node).await.ok()?;
-        let reply = tokio::time::timeout(AGENT_TIMEOUT, client.ask(&LOAD, &())).await.ok()?.ok()?;
+        let reply = tokio::time::timeout(AGENT_TIMEOUT, client.ask(&LOAD_FOR_CONTROLLER, &())).await.ok()?.ok()?;
         Some((node.name, Reading { at: Instant::now(), reply }))
     });
     Ok(asked.buffer_unordered(AGENTS_PARALLEL_MAX).filter_map(std::future::ready).collect().await)

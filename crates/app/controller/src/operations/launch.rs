@@ -1,14 +1,16 @@
 //! Starts the process of an operation, with its request, its files and its environment.
 
+use std::ffi::OsStr;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::Stdio;
 
 use muster_api::Permission;
 use muster_app::paths::plain;
-use muster_client::request::{AnyRequest, Confirm, Options};
+use muster_client::request::{AnyRequest, Confirm, File, Options};
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::ControllerDir;
 use muster_cluster::file::secrets;
@@ -23,6 +25,10 @@ use crate::files::below;
 
 /// Begins the name of an operation's folder among the uploads; its id follows.
 const FOLDER: &str = "operation-";
+/// The bits of a mode that give the type of the file, and two of their values.
+const TYPE: u16 = 0o170_000;
+const LINK: u16 = 0o120_000;
+const FOLDER_TYPE: u16 = 0o040_000;
 
 /// What the controller has to know of a request before it starts it.
 #[derive(Debug, Clone)]
@@ -104,8 +110,22 @@ impl Launch {
         {
             return Some("a copy into the result takes one source".to_owned());
         }
+        if !files.iter().filter(|file| has_type(file, LINK)).all(|link| self.only_copies(link)) {
+            return Some("links must be inside the folder that is the only source of a copy to nodes".to_owned());
+        }
         let wrong = files.iter().find(|file| file.bytes().is_err());
         wrong.map(|file| format!("the content of {} is not base64", file.path))
+    }
+
+    /// Whether a link is copied without being followed, which could lead to the controller's own files.
+    fn only_copies(&self, link: &File) -> bool {
+        let AnyRequest::CopyFiles(copy) = &self.request else { return false };
+        let [source] = &copy.sources[..] else { return false };
+        let [source, link] = [source, &link.path].map(|path| Path::new(".").join(path));
+        let is_plain =
+            |path: &Path| path.components().all(|part| matches!(part, Component::CurDir | Component::Normal(_)));
+        let is_to_nodes = is_elsewhere(&copy.target) && !copy.target.contains("://");
+        is_to_nodes && is_plain(&source) && is_plain(&link) && link.starts_with(&source) && link != source
     }
 
     pub(super) fn start(self, id: &str, context: &Context) -> io::Result<Child> {
@@ -123,7 +143,7 @@ impl Launch {
         // The running program, even if its file has been replaced meanwhile.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("muster").args(["run-operation", id]).current_dir(folder);
-        command.env_clear().envs(environment(&caller, theirs, root.as_deref()));
+        command.env_clear().envs(environment(&caller, theirs, root.as_deref(), context));
         command.stdin(job.as_input(&context.paths.state)?).stdout(Stdio::null()).stderr(Stdio::null());
         // Signals for the controller's terminal do not reach it.
         command.process_group(0).spawn()
@@ -141,6 +161,10 @@ impl Launch {
             for parent in path.ancestors().skip(1).take_while(|parent| parent.starts_with(&root) && *parent != root) {
                 fs_err::set_permissions(parent, std::fs::Permissions::from_mode(0o755))?;
             }
+            if mode & TYPE == FOLDER_TYPE {
+                fs_err::create_dir_all(&path)?;
+                return Ok(());
+            }
             fs_err::write(&path, content)?;
             fs_err::set_permissions(&path, std::fs::Permissions::from_mode(u32::from((mode & 0o777) | 0o400)))
         };
@@ -150,8 +174,23 @@ impl Launch {
         if !self.options.secrets.is_empty() {
             write(Path::new(secrets::SENT), &secrets::for_any_cluster(&self.options.secrets), 0o600)?;
         }
+        // Last, so that nothing is written through a link. Until now it was a file, so no other path is below it.
+        for file in &self.options.files {
+            let path = below(&root, &plain(&folder.join(&file.path)));
+            if has_type(file, LINK) {
+                fs_err::remove_file(&path)?;
+                fs_err::os::unix::fs::symlink(OsStr::from_bytes(&file.bytes()?), path)?;
+            } else if has_type(file, FOLDER_TYPE) {
+                let mode = (file.mode.unwrap_or_default() & 0o777) | 0o700;
+                fs_err::set_permissions(path, std::fs::Permissions::from_mode(mode.into()))?;
+            }
+        }
         Ok(root)
     }
+}
+
+fn has_type(file: &File, wanted: u16) -> bool {
+    file.mode.is_some_and(|mode| mode & TYPE == wanted)
 }
 
 /// Whether `muster copy` takes this for a URL or for a path on nodes.

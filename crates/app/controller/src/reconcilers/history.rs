@@ -27,6 +27,10 @@ impl ClusterReconciler for History {
         false
     }
 
+    fn reports_health(&self) -> bool {
+        true
+    }
+
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         cluster.token.run_until_cancelled(self.0.record(&cluster.record.name)).await.transpose()?;
         Ok(Next::Again)

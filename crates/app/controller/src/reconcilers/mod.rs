@@ -15,6 +15,7 @@ mod notifications;
 mod scaling;
 mod slurm;
 mod slurm_decisions;
+mod switchover;
 
 #[cfg(test)]
 mod tests;
@@ -73,6 +74,11 @@ trait ClusterReconciler: Send + Sync {
         true
     }
 
+    /// Whether it also looks after clusters that only another machine can reach.
+    fn reports_health(&self) -> bool {
+        false
+    }
+
     /// Checks a cluster, and changes it if necessary. Never retries: the next pass does.
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure>;
 
@@ -105,6 +111,9 @@ pub(super) fn add(
         Arc::new(healing::Healing::new(controller, context, state)),
         Arc::new(history::History(monitoring::add(controller, context, state, queue))),
     ];
+    if context.shared()?.is_some() {
+        all.push(Arc::new(switchover::Switchover));
+    }
     for notifications in notifications::Notifications::all(controller, options.notify.targets()?) {
         all.push(Arc::new(notifications));
     }
@@ -268,7 +277,7 @@ impl Clusters {
             self.specs.forget(&cluster);
             return Ok(Next::Gone);
         };
-        if home::elsewhere(&cluster, &self.context)?.is_some() {
+        if !reconciler.reports_health() && home::elsewhere(&cluster, &self.context)?.is_some() {
             return Ok(Next::Again);
         }
         if reconciler.changes_clusters() {

@@ -14,6 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::ClusterReconciler;
 use super::cluster_pass::ClusterPass;
+use crate::event_cursor::EventCursor;
 use crate::notify::{Notification, Target};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -26,8 +27,8 @@ pub(super) struct Notifications {
     target: Target,
     started_at: Timestamp,
     failures: Counter,
-    /// The number of the last event that needs no further attempt. The store has a time instead: a restore renumbers events.
-    done: Mutex<BTreeMap<ClusterName, u64>>,
+    /// The last event that needs no further attempt. The store has a time instead: a restore renumbers events.
+    done: Mutex<BTreeMap<ClusterName, EventCursor>>,
 }
 
 impl Notifications {
@@ -73,12 +74,14 @@ impl ClusterReconciler for Notifications {
         false
     }
 
+    fn reports_health(&self) -> bool {
+        true
+    }
+
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         let (store, name) = (&cluster.clusters.state.store, &cluster.record.name);
         let done = self.done.lock().get(name).copied();
-        let numbered = store.events_after(name, done.unwrap_or(0), EVENTS_SEARCHED).await?;
-        let Some(last) = numbered.last().map(|(_, number)| *number) else { return Ok(Next::Again) };
-        let mut events: Vec<Event> = numbered.into_iter().map(|(event, _)| event).collect();
+        let (mut events, last) = done.unwrap_or_default().read(&**store, name, EVENTS_SEARCHED).await?;
         events.retain(|event| event.at >= cluster.record.created_at && condition(event).is_some());
         if done.is_none() {
             self.drop_old(&mut events, cluster).await?;
@@ -119,5 +122,5 @@ fn notification<'a>(cluster: &'a ClusterName, events: &'a [Event]) -> Notificati
         .map(|found| format!("{cluster}: {:.500}", OneLine(&found.to_string()).to_string()));
     let text = earlier.into_iter().chain(lines).collect::<Vec<_>>().join("\n");
     let omitted = events.len().saturating_sub(EVENTS_SENT_MAX);
-    Notification { version: EVENT_VERSION, cluster, text, events: &events[omitted..], omitted }
+    Notification { version: EVENT_VERSION, cluster: cluster.as_str(), text, events: &events[omitted..], omitted }
 }

@@ -72,7 +72,8 @@ async fn an_error_in_one_reconciler_does_not_hold_up_another() {
     let registry = Registry { providers: |_| Ok(Vec::new()), formats: &[] };
     let context = Context::new(registry, Arc::new(Printer::new(Format::Json)), None).unwrap();
     let (_writing, written) = watch::channel(());
-    let clusters = Clusters::new(&context, &Watched { store, written }, false);
+    let clusters =
+        Clusters::new(&context, &Watched { outage: crate::outage::Outage::default(), store, written }, false);
 
     let (sender, receiver) = mpsc::channel(1);
     let example =

@@ -53,8 +53,9 @@ pub(super) struct Elected {
 pub(super) async fn wait_for_state(token: &CancellationToken, context: &Context) -> Result<bool, Failure> {
     let (mut backoff, mut has_told) = (Backoff::new(POLL_INTERVAL, POLL_INTERVAL).cancelled_by(token), false);
     loop {
-        match context.store() {
-            Ok(_) => return Ok(true),
+        let writable = |server: Option<Server>| server.as_ref().map_or(Ok(()), Server::rehearse).map_err(failure);
+        match context.store().and_then(|_| context.shared()).and_then(writable) {
+            Ok(()) => return Ok(true),
             Err(failure) if !backend::is_outage(&failure) || !backend::is_marked(&context.paths) => {
                 return Err(failure);
             }

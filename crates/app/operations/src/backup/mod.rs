@@ -3,6 +3,7 @@
 pub mod adopt;
 pub mod overview;
 pub mod scheduled;
+pub mod stored;
 
 use std::path::{Path, PathBuf};
 

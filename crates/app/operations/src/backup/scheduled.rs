@@ -7,12 +7,12 @@ use muster_cluster::context::Context;
 use muster_cluster::state::backup;
 use muster_cluster::state::backup_log::BackupLog;
 use muster_sql::Key;
-use muster_storage::{Kind, StorageError, StoragePath, store_output};
+use muster_storage::{Kind, StoragePath, store_output};
 use muster_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::ENDING;
+use super::{ENDING, stored};
 
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// Timers do not run while the machine is suspended.
@@ -58,12 +58,22 @@ impl Schedule {
         if !log.due_in(now).is_zero() {
             return Ok(log.due_in(now));
         }
-        let name = format!("muster-{}-{:04x}.{ENDING}", now.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>());
+        // It marks the backups of this schedule, also those that the database forgets.
+        let ending = format!("-{:08x}.{ENDING}", log.since.as_microsecond() & 0xffff_ffff);
+        let name = format!("muster-{}-{:04x}{ending}", now.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>());
         if let Err(failure) = self.write(&name, runtime, context) {
             BackupLog::change(&documents, |log| log.problem = Some(failure.message()))?;
             return Err(failure);
         }
+        // The storage may allow only writing.
+        let listed = runtime.block_on(stored::list(&self.target)).map(|list| list.backups).unwrap_or_default();
         let log = BackupLog::change(&documents, |log| {
+            for forgotten in listed.iter().map(|backup| &backup.name).filter(|it| it.ends_with(&ending) && **it != name)
+            {
+                if !log.files.contains(forgotten) {
+                    log.files.insert(log.files.partition_point(|known| known < forgotten), forgotten.clone());
+                }
+            }
             log.files.push(name.clone());
             (log.last_at, log.problem) = (Some(now), None);
         })?;
@@ -89,7 +99,7 @@ impl Schedule {
             self.target.make_folder().await.ok();
             store_output(&file, &[], &target, &journals).await
         };
-        let failed = |error: StorageError| Failure::from(anyhow::anyhow!("{error}"));
-        runtime.block_on(Box::pin(upload)).map(drop).map_err(failed)
+
+        runtime.block_on(Box::pin(upload)).map(drop).map_err(|error| stored::failed(&error))
     }
 }

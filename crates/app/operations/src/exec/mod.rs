@@ -126,6 +126,14 @@ pub async fn run(
         Machines::Hosts { hosts, ssh_config } => over_ssh::run(&hosts, ssh_config, request, open, context).await?,
     };
     reports.sort_by(|a, b| natural_order(&a.node, &b.node));
+    let truncated =
+        muster_types::fold_names(reports.iter().filter(|report| report.truncated).map(|report| report.node.as_str()));
+    if !truncated.is_empty() {
+        context.reporter.problem(
+            &format!("the result has only the first MiB of the output of {truncated}"),
+            "write the output to a file, and copy that",
+        );
+    }
     Ok(reports)
 }
 

@@ -135,7 +135,7 @@ async fn look(
     context: &Context,
 ) -> Result<Option<(Opened, Vec<NodeName>)>, Failure> {
     let opened = if is_recorded {
-        context.open(Some(name.as_str())).await?
+        Box::pin(context.open_with_current_credentials(name)).await?
     } else {
         let Some(opened) = orphans::open(context, name).await? else { return Ok(None) };
         lost_keys::refuse(&opened).await?;

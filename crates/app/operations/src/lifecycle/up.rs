@@ -44,6 +44,8 @@ pub async fn up(
         context.create(&mut compiled).await?
     };
 
+    Box::pin(muster_cluster::adoption::forgotten_hosts(&mut compiled, &opened, context)).await?;
+
     let mut policy = match &saved_plan {
         Some(plan) => Policy { replace: plan.replace.clone(), ..Policy::default() },
         None => source.policy(&opened).await?,

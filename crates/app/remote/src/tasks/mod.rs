@@ -96,7 +96,11 @@ fn failed(error: TransportError) -> Failure {
             Failure::new("the controller, which manages the tasks, does not answer", hint, ExitStatus::UNREACHABLE)
         }
         TransportError::Refused { status, error, .. } => {
-            let code = if matches!(status, 400 | 404 | 422) { ExitStatus::USAGE } else { ExitStatus::FAILED };
+            let code = match status {
+                400 | 404 | 422 => ExitStatus::USAGE,
+                403 => ExitStatus::NO_PERMISSION,
+                _ => ExitStatus::FAILED,
+            };
             Failure::new(error.message, error.hint, code)
         }
         error => {

@@ -7,6 +7,7 @@ use super::codec::{Encoded, decode};
 use super::pool::Lent;
 use super::server::Server;
 use super::session::{Failed, Reply, Step};
+use super::timeline::Timeline;
 use crate::{Error, Lock, Row, ToParameter};
 
 /// Deferred statements are sent when there are this many, or when their parameters have this size.
@@ -68,6 +69,28 @@ impl Client {
         })
     }
 
+    /// The timeline of the server of the current transaction, and when it was started.
+    pub(super) fn origin(&self) -> Result<(Option<Timeline>, String), Error> {
+        self.with_session(|work| {
+            let link = &work.lent.session().link;
+            Ok((link.timeline, link.started.clone()))
+        })
+    }
+
+    pub(crate) fn server_start(&self) -> Result<String, Error> {
+        Ok(self.origin()?.1)
+    }
+
+    pub(crate) fn timeline(&self) -> Result<String, Error> {
+        let table: i64 = self
+            .run("SELECT CAST(tableoid AS bigint) FROM store", &[], true)?
+            .rows
+            .pop()
+            .ok_or(Error::NoRow)?
+            .get(0)?;
+        Ok(format!("{:08X}-{table}", self.origin()?.0.map_or(0, |timeline| timeline.number)))
+    }
+
     pub(crate) fn begin(&self) -> Result<(), Error> {
         self.begin_checked(&[self.lock])
     }
@@ -100,12 +123,14 @@ impl Client {
         let transaction = self.transaction.take();
         added?;
         let mut work = transaction.ok_or(Error::Aborted)??;
-        match work.send().map_err(|failed| self.explain(failed)) {
+        let sent = work.send();
+        let is_lost = matches!(sent, Err(Failed::Lost(_)));
+        match sent.map_err(|failed| self.explain(failed)) {
             Ok(_) => {
                 work.lent.give_back();
                 Ok(())
             }
-            Err(Error::Unavailable { location, reason }) => Err(Error::UnknownOutcome { location, reason }),
+            Err(Error::Unavailable { location, reason }) if is_lost => Err(Error::UnknownOutcome { location, reason }),
             Err(error) => Err(error),
         }
     }
@@ -157,6 +182,8 @@ impl Client {
     fn explain(&self, failed: Failed) -> Error {
         match failed {
             Failed::Lost(reason) => self.server.pool().report_loss(reason),
+            // Another host may accept writes.
+            Failed::ReadOnly => self.server.pool().report_loss("the server is read-only".to_owned()),
             Failed::Refused(reason) => Error::Refused { location: self.server.location(), reason },
         }
     }

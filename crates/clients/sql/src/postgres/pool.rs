@@ -44,7 +44,7 @@ impl Pool {
     }
 
     pub(super) fn lend(self: &Arc<Self>) -> Result<Lent, Error> {
-        let idle = self.state.lock().take_idle();
+        let idle = self.state.lock().take_idle(&self.settings);
         let session = idle.map_or_else(|| runtime::blocking(|| self.wait_for_session()), Ok)?;
         Ok(Lent { pool: Arc::clone(self), session: Some(session) })
     }
@@ -52,7 +52,7 @@ impl Pool {
     fn wait_for_session(self: &Arc<Self>) -> Result<Session, Error> {
         let (mut state, deadline) = (self.state.lock(), Instant::now() + STATEMENT_TIMEOUT);
         loop {
-            if let Some(session) = state.take_idle() {
+            if let Some(session) = state.take_idle(&self.settings) {
                 return Ok(session);
             }
             if let Some((since, error)) = state.outage.clone() {
@@ -110,8 +110,8 @@ impl Pool {
 }
 
 impl State {
-    fn take_idle(&mut self) -> Option<Session> {
-        self.idle.retain(|session| !session.is_closed());
+    fn take_idle(&mut self, settings: &Settings) -> Option<Session> {
+        self.idle.retain(|session| !session.is_closed() && !settings.newest.is_after(session.link.timeline));
         let session = self.idle.pop()?;
         self.lent += 1;
         Some(session)

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::client::Client;
-use super::connect::connect;
+use super::connect::{connect, successor};
 use super::pool::Pool;
 use super::runtime;
 use super::settings::Settings;
@@ -19,6 +19,10 @@ const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
 const HAS_STATE: &str = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
 const MAY_CREATE: &str = "coalesce((SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = 'muster'), \
                           has_database_privilege(current_database(), 'CREATE'))";
+const MAY_WRITE: &str = "bool_and(has_table_privilege(oid, access)) FROM pg_class, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) access
+                         WHERE relnamespace = CAST('muster' AS regnamespace) AND relkind = 'r'";
+/// What not every server with this protocol has.
+const SERVER_FEATURES: &str = "SELECT starts_with('', ''); LISTEN muster; NOTIFY muster";
 const LISTENER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Cheap to clone.
@@ -66,7 +70,10 @@ impl Server {
             let message = format!("the role may not create tables in {}", server.location());
             return Err(Error::unusable(message, "make it the owner of the database, or of a schema `muster` in it"));
         }
-        Ok(None)
+        client.begin_exclusive()?;
+        let tried = create(&client).and_then(|()| client.script(SERVER_FEATURES));
+        client.rollback();
+        tried.map(|()| None)
     }
 
     fn new(pool: Arc<Pool>, key: &Key, id: String) -> Self {
@@ -113,9 +120,49 @@ impl Server {
 
     /// Changes when a dump is loaded, which gives tables new ids, and when a replica or a copy of the files is promoted.
     pub fn timeline(&self) -> Result<String, Error> {
-        let sql =
-            "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '-' || CAST(tableoid AS bigint) FROM store";
-        self.plain_connection().one(sql, &[])?.get(0)
+        self.plain_connection().timeline()
+    }
+
+    /// Its data may be older than the primary's, and this process cannot write.
+    pub fn is_replica(&self) -> bool {
+        self.pool.settings.uses_replica.get() == Some(&true)
+    }
+
+    /// Leaves a primary that still runs although another host was promoted.
+    pub fn follow_promotion(&self) -> Result<(), Error> {
+        let settings = Arc::clone(&self.pool.settings);
+        if settings.hosts.len() > 1 {
+            let (timeline, _) = Client::new(self.clone(), Lock::Leases).origin()?;
+            runtime::wait(async move {
+                let found = successor(&settings, &settings.hosts, timeline).await;
+                settings.newest.note(found.and_then(|link| link.timeline));
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether the tables exist. `connection` would create them.
+    pub fn has(&self, schema: &Schema) -> Result<bool, Error> {
+        Ok(self
+            .plain_connection()
+            .first("SELECT 1 FROM migration WHERE part = ?1", params![schema.lock as i64])?
+            .is_some())
+    }
+
+    /// Tries what changes need, in a transaction that is rolled back.
+    pub fn rehearse(&self) -> Result<(), Error> {
+        let client = Client::new(self.clone(), Lock::Leases);
+        client.begin()?;
+        let tried = client.script(&format!("UPDATE store SET id = id WHERE now_ms() < 0; {SERVER_FEATURES}"));
+        client.rollback();
+        tried?;
+        if !holds(&client, MAY_WRITE)? {
+            return Err(Error::unusable(
+                format!("the role may not write all tables in {}", self.location()),
+                "make it their owner",
+            ));
+        }
+        Ok(())
     }
 
     /// Fails if the state has been moved away.
@@ -133,7 +180,7 @@ impl Server {
                     && link.client.batch_execute("LISTEN muster").await.is_ok()
                 {
                     sender.send_replace(());
-                    while !link.client.is_closed() && !sender.is_closed() {
+                    while !link.client.is_closed() && !settings.newest.is_after(link.timeline) && !sender.is_closed() {
                         tokio::time::sleep(LISTENER_PAUSE).await;
                     }
                 }
@@ -206,6 +253,12 @@ fn create_if_missing(client: &Client) -> Result<(), Error> {
         return Ok(());
     }
     client.begin_exclusive()?;
+    create(client)?;
+    client.commit()
+}
+
+/// Needs an exclusive transaction.
+fn create(client: &Client) -> Result<(), Error> {
     if !holds(client, HAS_STATE)? {
         // An administrator may have created it for a role that cannot.
         if !holds(client, "EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = 'muster')")? {
@@ -216,7 +269,7 @@ fn create_if_missing(client: &Client) -> Result<(), Error> {
         client.defer("INSERT INTO store (id, key_check) VALUES (?1, ?2)", params![id, "muster"])?;
         client.defer("INSERT INTO migration (part, applied) VALUES (0, 1)", &[])?;
     }
-    client.commit()
+    Ok(())
 }
 
 fn migrate(client: &Client, lock: Lock, migrations: &[&str], location: &str) -> Result<(), Error> {

@@ -9,6 +9,7 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::maybe_done;
 use tokio::time::timeout;
 use tokio_postgres::Statement;
+use tokio_postgres::error::SqlState;
 
 use super::codec::Encoded;
 use super::connect::{Link, reason};
@@ -16,12 +17,12 @@ use super::runtime;
 
 /// Longer than the server lets a statement wait for a lock.
 pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The beginnings of error codes which mean that the server cannot be used now: the connection has failed, the server shuts down
-/// or has become read-only, or it has ended an idle transaction.
-const UNAVAILABLE: [&str; 4] = ["08", "57P", "25006", "25P03"];
+/// The beginnings of error codes which mean that the server cannot be used now: the connection has failed, the server shuts down,
+/// or it has ended an idle transaction.
+const UNAVAILABLE: [&str; 3] = ["08", "57P", "25P03"];
 
 pub(super) struct Session {
-    link: Arc<Link>,
+    pub(super) link: Arc<Link>,
     statements: HashMap<String, Statement>,
     /// For each statement.
     pub(super) timeout: Duration,
@@ -38,11 +39,12 @@ pub(super) struct Reply {
     pub(super) changed: u64,
 }
 
-/// After either, the session must not be used again.
+/// After each, the session must not be used again.
 pub(super) enum Failed {
     /// What has become of the statements is unknown.
     Lost(String),
     Refused(String),
+    ReadOnly,
 }
 
 impl Session {
@@ -109,6 +111,9 @@ async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, tokio_p
     let result =
         timeout(limit, call).await.map_err(|_| Failed::Lost(format!("no answer within {} s", limit.as_secs())))?;
     result.map_err(|error| {
+        if error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) {
+            return Failed::ReadOnly;
+        }
         let is_lost = error.code().is_none_or(|code| UNAVAILABLE.iter().any(|start| code.code().starts_with(start)));
         if is_lost { Failed::Lost(reason(&error)) } else { Failed::Refused(reason(&error)) }
     })

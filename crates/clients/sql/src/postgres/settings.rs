@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use muster_http_api::{ClientCertificate, Trust};
 use percent_encoding::percent_decode_str;
 
+use super::timeline::NewestTimeline;
 use crate::Error;
 
 /// The known settings, each with its variable.
-const KEYWORDS: [(&str, &str); 18] = [
+const KEYWORDS: [(&str, &str); 19] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -27,13 +29,26 @@ const KEYWORDS: [(&str, &str); 18] = [
     ("sslrootcert", "PGSSLROOTCERT"),
     ("sslcert", "PGSSLCERT"),
     ("sslkey", "PGSSLKEY"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
     ("channel_binding", "PGCHANNELBINDING"),
     ("gssencmode", "PGGSSENCMODE"),
     ("target_session_attrs", "PGTARGETSESSIONATTRS"),
 ];
 /// Settings for which Muster has its own values.
-const IGNORED: [&str; 3] = ["keepalives", "tcp_user_timeout", "client_encoding"];
+const IGNORED: [&str; 10] = [
+    "fallback_application_name",
+    "load_balance_hosts",
+    "ssl_max_protocol_version",
+    "sslcompression",
+    "sslnegotiation",
+    "sslsni",
+    "krbsrvname",
+    "keepalives",
+    "tcp_user_timeout",
+    "client_encoding",
+];
 const SOCKET_FOLDER: &str = "/var/run/postgresql";
+const SYSTEM_FOLDER: &str = "/etc/postgresql-common";
 const PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const EXAMPLE: &str = "write it like postgres://USER@HOST:5432/DATABASE?sslmode=verify-full";
@@ -51,12 +66,24 @@ pub struct Settings {
     pub(super) connect_timeout: Duration,
     /// `None`: without TLS.
     pub(super) trust: Option<Trust>,
-    pub(super) requires_tls: bool,
+    pub(super) required: Required,
+    /// Shared by all clones.
+    pub(super) newest: Arc<NewestTimeline>,
+    /// Set by the first connection. A process that has read the older data of a replica must not write, and the reverse.
+    pub(super) uses_replica: Arc<OnceLock<bool>>,
+    pub(super) has_connected: Arc<OnceLock<()>>,
     pub(super) certificate: Option<ClientCertificate>,
     password: Option<String>,
     password_file: PathBuf,
     /// Whether the URL itself contains a password.
     pub has_password_in_url: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Required {
+    pub(super) tls: bool,
+    pub(super) tls_1_3: bool,
+    pub(super) channel_binding: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,17 +101,21 @@ impl Settings {
 
     /// The variables that `new` reads, besides `HOME`.
     pub fn variables() -> impl Iterator<Item = &'static str> {
-        KEYWORDS.into_iter().map(|(_, name)| name).chain(["PGSERVICEFILE"])
+        KEYWORDS.into_iter().map(|(_, name)| name).chain(["PGSERVICEFILE", "PGSYSCONFDIR"])
     }
 
     pub fn new(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let home = PathBuf::from(variable("HOME").unwrap_or_else(|| "/root".to_owned()));
-        let mut values = parse_url(url)?;
+        let mut values = super::keywords::parse(url).map_or_else(|| parse_url(url), Ok)?;
         let has_password_in_url = values.contains_key("password");
         if let Some(service) = values.get("service").cloned().or_else(|| variable("PGSERVICE")) {
             let file = variable("PGSERVICEFILE").map_or_else(|| home.join(".pg_service.conf"), PathBuf::from);
-            values = read_service(&file, &service)?.into_iter().chain(values).collect();
+            let of_system =
+                Path::new(variable("PGSYSCONFDIR").as_deref().unwrap_or(SYSTEM_FOLDER)).join("pg_service.conf");
+            let found =
+                read_service(&file, &service).or_else(|error| read_service(&of_system, &service).or(Err(error)));
+            values = found?.into_iter().chain(values).collect();
         }
         for (keyword, name) in KEYWORDS {
             if let Some(value) = variable(name) {
@@ -103,6 +134,7 @@ impl Settings {
         let seconds: Option<u16> =
             values.get("connect_timeout").map(|text| number("connect_timeout", text)).transpose()?;
         let timeout = seconds.filter(|seconds| *seconds > 0).map(|seconds| Duration::from_secs(seconds.into()));
+        let has = |keyword: &str, value: &str| values.get(keyword).is_some_and(|own| own.eq_ignore_ascii_case(value));
         Ok(Self {
             hosts: hosts(&values)?,
             database: values.get("dbname").unwrap_or(&user).clone(),
@@ -111,12 +143,30 @@ impl Settings {
             application: values.get("application_name").map_or("muster", String::as_str).to_owned(),
             connect_timeout: timeout.unwrap_or(CONNECT_TIMEOUT),
             trust,
-            requires_tls,
+            required: Required {
+                tls: requires_tls,
+                tls_1_3: has("ssl_min_protocol_version", "TLSv1.3"),
+                channel_binding: has("channel_binding", "require"),
+            },
+            newest: Arc::default(),
+            uses_replica: Arc::default(),
+            has_connected: Arc::default(),
             certificate: (values.contains_key("sslcert") || certificate.certificate.exists()).then_some(certificate),
             password: values.get("password").cloned(),
             password_file: file("passfile", ".pgpass"),
             has_password_in_url,
         })
+    }
+
+    /// Keeps the newest timeline in this file, so that later processes refuse a former primary too.
+    #[must_use]
+    pub fn with_timeline_in(self, file: PathBuf) -> Self {
+        Self { newest: Arc::new(NewestTimeline::in_file(file)), ..self }
+    }
+
+    #[must_use]
+    pub fn without_replicas(self) -> Self {
+        Self { uses_replica: Arc::new(false.into()), ..self }
     }
 
     /// For messages; it has no password.
@@ -151,7 +201,10 @@ fn parse_url(url: &str) -> Result<Values, Error> {
     if !["postgres", "postgresql"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) {
         return Err(invalid("does not begin with postgres://"));
     }
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    // A password may contain a `?`, and a setting an `@`.
+    let begins_query = |query: &str| !query.contains('@') || query.split_once('=').is_some_and(|it| is_known(it.0));
+    let mut splits = rest.match_indices('?').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
+    let (rest, query) = splits.find(|(_, query)| begins_query(query)).unwrap_or((rest, ""));
     let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
     if database.contains('@') {
         return Err(invalid("has a `/` before its `@`, which must be written as %2F"));
@@ -190,15 +243,17 @@ fn read_service(file: &Path, service: &str) -> Result<Values, Error> {
     Ok(pairs.map(|(keyword, value)| (keyword.trim().to_owned(), value.trim().to_owned())).collect())
 }
 
+fn is_known(keyword: &str) -> bool {
+    KEYWORDS.iter().any(|(known, _)| *known == keyword) || IGNORED.iter().any(|start| keyword.starts_with(start))
+}
+
 fn refuse_unsupported(values: &Values) -> Result<(), Error> {
     for (keyword, value) in values {
-        let is_known = KEYWORDS.iter().any(|(known, _)| *known == keyword.as_str())
-            || IGNORED.iter().any(|start| keyword.starts_with(start));
-        if !is_known {
+        if !is_known(keyword) {
             let hint = format!("the settings are: {}", KEYWORDS.map(|(known, _)| known).join(", "));
             return Err(Error::unusable(format!("the database setting `{keyword}` is not supported"), hint));
         }
-        if ["channel_binding", "gssencmode"].contains(&keyword.as_str()) && value == "require" {
+        if keyword == "gssencmode" && value == "require" {
             let hint = "remove it, and verify the server with sslmode=verify-full";
             return Err(Error::unusable(format!("the database setting {keyword}=require is not supported"), hint));
         }
@@ -283,6 +338,9 @@ mod tests {
     fn urls_name_hosts_as_for_libpq() {
         for (url, location) in [
             ("postgres://ada@db/lab", "postgres://db:5432/lab"),
+            ("postgres://ada:a?b=c@db/lab?ssl_min_protocol_version=TLSv1.2", "postgres://db:5432/lab"),
+            ("postgres://db?user=ada@lab", "postgres://db:5432/ada@lab"),
+            (r"host=a,b  port = 7 dbname='it\'s a'", "postgres://a:7,b:7/it's a"),
             (" PostgreSQL://ada:p%40ss@db:1,[::1],[::2]:3\n", "postgres://db:1,[::1]:5432,[::2]:3/ada"),
             ("postgres:///lab?host=/tmp&port=7", "postgres://%2Ftmp:7/lab"),
             ("postgres://%2Ftmp/lab?keepalives_idle=3", "postgres://%2Ftmp:5432/lab"),
@@ -307,6 +365,8 @@ mod tests {
         for (url, words) in [
             ("mysql://ada:secret@db", "does not begin with"),
             ("postgres://ada:secret/x@db", "%2F"),
+            ("postgres://ada:a?secret=/x@db", "%2F"),
+            ("host=db password='secret", "does not begin with"),
             ("postgres://ada:secret@db:x", "port"),
             ("postgres://ada:secret@db?sslmode=verify-full", "root.crt"),
             ("postgres://ada:secret@db?sslmode=on", "not an sslmode"),

@@ -42,7 +42,7 @@ impl Postgres {
         copy.arg("-a").arg(server.template()).arg(&data);
         Running::start(copy).wait().success();
         let kind = if certificate.is_some() { "hostssl" } else { "host" };
-        let rules = format!("local all all trust\n{kind} all all all scram-sha-256\n");
+        let rules = format!("local all all trust\nlocal replication all trust\n{kind} all all all scram-sha-256\n");
         fs_err::write(data.join("pg_hba.conf"), rules).expect(WRITABLE);
         if let Some(certificate) = certificate {
             for (from, name) in [(certificate.file(), "server.crt"), (certificate.key(), "server.key")] {
@@ -63,6 +63,40 @@ impl Postgres {
         fs_err::copy(authority, self.folder.path().join("data/clients.crt")).expect(WRITABLE);
         self.options.push("--ssl_ca_file=clients.crt".to_owned());
         self.start_again();
+    }
+
+    /// Starts a streaming replica.
+    pub fn replica(&self, port: u16) -> Self {
+        let folder = tempfile::Builder::new().prefix("muster-postgres-").tempdir().expect(WRITABLE);
+        let data = folder.path().join("data").display().to_string();
+        self.client("pg_basebackup", &["--no-sync", "--checkpoint=fast", "--write-recovery-conf", "--pgdata", &data]);
+        let (programs, options) = (self.programs.clone(), self.options.clone());
+        let mut replica = Self { folder, programs, host: self.host, port, options, process: None };
+        replica.start_again();
+        replica
+    }
+
+    /// A replica gets no further commits.
+    pub fn fall_behind(&self) {
+        self.psql("postgres", "ALTER SYSTEM SET primary_conninfo = ''");
+        self.psql("postgres", "SELECT pg_reload_conf()");
+        wait_for("the end of the stream", PATIENCE, || {
+            self.psql("postgres", "SELECT pid FROM pg_stat_wal_receiver").is_empty().then_some(())
+        });
+    }
+
+    pub fn promote(&self) {
+        assert_eq!(self.psql("postgres", "SELECT pg_promote()"), "t");
+    }
+
+    /// Ends it after its replicas have got all commits.
+    pub fn shut_down(&mut self) {
+        self.end(Signal::SIGINT);
+    }
+
+    /// Variables for a script: `data`, `port` and `tools`.
+    pub fn for_script(&self) -> String {
+        format!("data={}/data port={} tools={TOOLS}\n", self.folder.path().display(), self.port)
     }
 
     pub fn port(&self) -> u16 {
@@ -86,8 +120,7 @@ impl Postgres {
 
     /// Gives the sandbox a password file, and the key as `store.key` in its working folder. Returns the path of the key.
     pub fn admit(&self, sandbox: &Sandbox) -> PathBuf {
-        let (key, passwords) =
-            (sandbox.work().join("store.key"), format!("*:{}:*:muster:{}\n", self.port, Self::PASSWORD));
+        let (key, passwords) = (sandbox.work().join("store.key"), format!("*:*:*:muster:{}\n", Self::PASSWORD));
         write_atomic(&sandbox.root().join("home/.pgpass"), passwords.as_bytes(), 0o600).expect(WRITABLE);
         write_atomic(&key, Self::KEY.as_bytes(), 0o600).expect(WRITABLE);
         key
@@ -114,9 +147,13 @@ impl Postgres {
 
     /// Ends it without a checkpoint, like a crash.
     pub fn stop(&mut self) {
+        self.end(Signal::SIGQUIT);
+    }
+
+    fn end(&mut self, signal: Signal) {
         if let Some(mut process) = self.process.take() {
             // It may have ended by itself.
-            kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGQUIT).ok();
+            kill(Pid::from_raw(process.id().cast_signed()), signal).ok();
             process.wait().expect("a process of ours can be waited for");
         }
     }
@@ -153,7 +190,7 @@ impl Postgres {
         wait_for("PostgreSQL", PATIENCE, || {
             let log = fs_err::read_to_string(&log_file).unwrap_or_default();
             assert!(matches!(process.try_wait(), Ok(None)), "PostgreSQL has ended: {log}");
-            log.contains("database system is ready to accept connections").then_some(())
+            log.contains("database system is ready to accept").then_some(())
         });
     }
 
@@ -177,8 +214,9 @@ impl Postgres {
         template
     }
 
-    fn psql(&self, database: &str, sql: &str) {
-        self.client("psql", &["-X", "-c", sql, database]);
+    /// Runs a statement as the superuser, and returns its rows.
+    pub fn psql(&self, database: &str, sql: &str) -> String {
+        self.client("psql", &["-XAtc", sql, database]).trim().to_owned()
     }
 
     fn client(&self, program: &str, arguments: &[&str]) -> String {

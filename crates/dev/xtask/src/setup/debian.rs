@@ -121,12 +121,19 @@ const PEERS: Needs = &[
     ),
     (
         &[Nodes, Hosts, Clouds],
-        &[Need {
-            program: "../lib/postgresql/15/bin/postgres",
-            package: "postgresql-15 postgresql-client-15 libpq5 libicu72 libxml2 libldap-2.5-0 libsasl2-2 libreadline8 \
+        &[
+            Need {
+                program: "../lib/postgresql/15/bin/postgres",
+                package: "postgresql-15 postgresql-client-15 libpq5 libicu72 libxml2 libldap-2.5-0 libsasl2-2 libreadline8 \
                   libgssapi-krb5-2 libkrb5-3 libk5crypto3 libkrb5support0 libkeyutils1",
-            why: "holds the state of several controllers",
-        }],
+                why: "holds the state of several controllers",
+            },
+            Need {
+                program: "../sbin/pgbouncer",
+                package: "pgbouncer libc-ares2 libevent-2.1-7",
+                why: "is a pooler in front of it",
+            },
+        ],
     ),
     (
         &[Tasks],

@@ -449,11 +449,13 @@ pub const SOAKS: &[Soak] = &[
                may be left. Every accepted task must succeed, none may run twice at once, no schedule may fire twice, \
                and a controller that wakes up must accept nothing. Another controller must finish the `scale` of one \
                that is killed or cut off, and must not repeat its `exec`. A running task must outlast an outage of \
-               the database that is longer than its lease allows without an answer.",
+               the database that is longer than its lease allows without an answer. Replicas are promoted, with \
+               and without lag: no machine may be removed, no number of a task may recur, and each outage must be \
+               notified. A restore must ask while a controller runs its cluster.",
         sources: &[PROGRAM, CONTROLLER, TASKS, EC2, &["crates/muster/tests/controller"]],
         work: Work::Tests(Tests::new(
-            "--workspace --test ec2 --test controller",
-            &["controllers::", "shared::a_task_continues_while"],
+            "--workspace --test ec2 --test controller --test vpn",
+            &["controllers::", "promotions::", "shared::a_task_continues_while", "a_host_that_the_database"],
         )),
     },
     Soak {

@@ -15,6 +15,7 @@ use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_engine::NodeOperation;
 use muster_operations::nodes::{NodeChange, Selection};
+use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section, no_operation, reported};
 use crate::options::{ApplyArgs, OperationOptions};
@@ -106,7 +107,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-update"),
         ],
     ],
-    execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |_| Execution { secrets: SentSecrets::All, ..Execution::new(Route::Change(Permission::Operate)) },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 

@@ -165,6 +165,18 @@ impl Bench {
         })
     }
 
+    /// Waits until the machine names another boot than `earlier`. `None` if the fixture cannot ask.
+    pub(super) async fn boot_after(&self, id: &MachineId, earlier: Option<String>) -> Verdict<Option<String>> {
+        let Some(ask) = &self.fixture.boot_id else { return Ok(None) };
+        let mut found = None;
+        self.until(&format!("{id} to boot"), async || {
+            found = ask(id.clone()).await;
+            Ok(found.is_some() && found != earlier)
+        })
+        .await?;
+        Ok(found)
+    }
+
     /// Checks for a while that a machine does not respond.
     pub(super) async fn is_silent(&self, probe: &dyn Probe, machine: &Machine) -> Verdict {
         let dialer = self.provider().dialer();

@@ -20,6 +20,9 @@ pub type Reopen = Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn Provider>, P
 /// Lists what remains of the provider's resources: processes, mounts, folders.
 pub type Leftovers = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
+/// Asks a machine for the id of its current boot; `None` if it does not answer.
+type BootId = Arc<dyn Fn(muster_types::MachineId) -> BoxFuture<'static, Option<String>> + Send + Sync>;
+
 /// A provider to test and the parameters of the tests. Created again for each case.
 pub struct Fixture {
     pub provider: Arc<dyn Provider>,
@@ -28,6 +31,7 @@ pub struct Fixture {
     pub probe: Option<Arc<dyn Probe>>,
     pub reopen: Option<Reopen>,
     pub leftovers: Option<Leftovers>,
+    pub boot_id: Option<BootId>,
     /// How long a change may take to become visible.
     pub patience: Duration,
     /// How long to check that a machine does not respond.
@@ -47,6 +51,7 @@ impl Fixture {
             probe: None,
             reopen: None,
             leftovers: None,
+            boot_id: None,
             patience: Duration::from_secs(30),
             silence: Duration::from_millis(300),
             limit: Duration::from_mins(2),

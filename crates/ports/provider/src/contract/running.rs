@@ -8,6 +8,7 @@ use crate::{MachineState, ProviderError};
 pub(super) async fn stop_and_start_keep_the_address(bench: &Bench) -> Verdict {
     bench.power_off()?;
     let machine = bench.running(1).await?;
+    let boot = bench.boot_after(&machine.id, None).await?;
     bench.power_off()?.stop(&machine.id).await?;
     bench.becomes(&machine.id, &[MachineState::Stopped]).await?;
     if let Ok(probe) = bench.probe() {
@@ -15,6 +16,8 @@ pub(super) async fn stop_and_start_keep_the_address(bench: &Bench) -> Verdict {
     }
     bench.provider().start(&machine.id).await?;
     let started = bench.wait_running(&machine.id).await?;
+    // Silence alone does not show that it was off.
+    bench.boot_after(&machine.id, boot).await?;
     let (before, after) = (&machine.addresses, &started.addresses);
     ensure!(before == after, "the addresses {before:?} became {after:?}");
     if let Ok(probe) = bench.probe() {
@@ -57,8 +60,10 @@ pub(super) async fn a_reboot_keeps_address_and_data(bench: &Bench) -> Verdict {
     if let Some(probe) = &probe {
         bench.put(probe.as_ref(), &machine, "written-before-the-reboot").await?;
     }
+    let boot = bench.boot_after(&machine.id, None).await?;
     bench.provider().reboot(&machine.id).await?;
     let rebooted = bench.wait_running(&machine.id).await?;
+    bench.boot_after(&machine.id, boot).await?;
     let (before, after) = (&machine.addresses, &rebooted.addresses);
     ensure!(before == after, "the addresses {before:?} became {after:?}");
     if let Some(probe) = &probe {

@@ -1,9 +1,13 @@
 //! Reports the use of the node's processors, memory, network and disk. Values are only read on request.
 
 use std::sync::Arc;
+use std::time::Instant;
 
+use axum::extract::State;
+use axum::http::Uri;
 use axum::{Extension, Json};
-use muster_api::{LOAD, LoadReply};
+use muster_api::{LOAD, LOAD_FOR_CONTROLLER, LoadReply};
+use parking_lot::Mutex;
 
 use crate::node::Node;
 use crate::parts::{Parts, When};
@@ -14,11 +18,17 @@ use crate::resources::idle;
 const INNER_DEVICES: [&str; 8] = ["lo", "veth", "docker", "br", "virbr", "cni", "podman", "bond"];
 
 pub(crate) fn add(parts: &mut Parts) {
-    parts.routes(When::Enrolled, ()).get(LOAD.path, load);
+    parts.routes(When::Enrolled, ControllerSeen::default()).get(LOAD.path, load);
 }
 
-async fn load(Extension(node): Extension<Arc<Node>>) -> Json<LoadReply> {
-    Json(measure(&node))
+type ControllerSeen = Arc<Mutex<Option<Instant>>>;
+
+async fn load(State(seen): State<ControllerSeen>, Extension(node): Extension<Arc<Node>>, uri: Uri) -> Json<LoadReply> {
+    if uri.path_and_query().is_some_and(|asked| asked == LOAD_FOR_CONTROLLER.path) {
+        *seen.lock() = Some(Instant::now());
+    }
+    let controller_age_ms = seen.lock().and_then(|at| at.elapsed().as_millis().try_into().ok());
+    Json(LoadReply { controller_age_ms, ..measure(&node) })
 }
 
 pub(crate) fn measure(node: &Node) -> LoadReply {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{Condition, HealthState, NodeStatus, PeerReport, StatusReply};
 use muster_transport::Renewals;
-use muster_types::{NodeName, Phase, ResourceKind, Timestamp, fold_names};
+use muster_types::{ClusterName, Generation, NodeName, Phase, ResourceKind, Timestamp, fold_names};
 
 use crate::agents::link::{LinkError, Replies};
 use crate::inspect::facts::Reports;
@@ -51,6 +51,14 @@ pub(super) fn of_unrecorded(members: &BTreeSet<NodeName>) -> Option<Condition> {
     let condition = Condition::new(ResourceKind::Network, "members", HealthState::Unknown, cause);
     (!members.is_empty())
         .then(|| condition.with_remedy("list them in the file, and run `muster state adopt --file FILE`"))
+}
+
+pub(super) fn of_owner(cluster: &ClusterName, held: Generation, newest: Generation) -> Option<Condition> {
+    let cause =
+        "the nodes refuse orders from this state: another owner has taken the cluster over, or this is an old copy";
+    let remedy = crate::EngineError::Outlived { cluster: cluster.clone(), held, newest }.hint();
+    (newest > held)
+        .then(|| Condition::new(ResourceKind::File, "owner", HealthState::Warning, cause).with_remedy(remedy))
 }
 
 fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {

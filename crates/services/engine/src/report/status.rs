@@ -121,6 +121,9 @@ impl Engine {
         conditions.extend(of_resources);
 
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
+        let held = self.config.store.generation(cluster).await.map_err(EngineError::store("read the generation"))?;
+        let newest = crate::inspect::ownership::newest_generation(&replies, observation.machines.values());
+        conditions.extend(conditions::of_owner(cluster, held, newest).filter(|_| observation.cluster.is_some()));
         conditions.extend(conditions::of_reboots(&replies));
         conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));

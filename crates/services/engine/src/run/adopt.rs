@@ -1,5 +1,7 @@
 //! Rebuilds the state of a cluster from the provider's list and from what agents report.
 
+use std::collections::BTreeMap;
+
 use muster_api::{ConfigPhase, REVOKED_PART, StatusReply};
 use muster_provider::{Machine, MachineState};
 use muster_store::NodeRecord;
@@ -8,7 +10,7 @@ use muster_types::{ClusterName, GroupName, NodeName, Phase, Redacted, Timestamp}
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
-use crate::inspect::ownership::newest_generation;
+use crate::inspect::ownership::{newest_generation, unrecorded_members};
 use crate::inspect::protection::may_be_protected;
 use crate::run::up::{Noted, note_cluster, record_moves};
 use crate::{Engine, EngineError, Overrides, expiry};
@@ -88,6 +90,35 @@ impl Engine {
         // Machines that end by themselves may have an expiry that this state does not know.
         expiry::set_on_machines(&self.config, &hold, observation.cluster.and_then(|record| record.term)).await?;
         Ok(adopted)
+    }
+
+    /// Whether no machine or agent shows a change that the state lacks. A node that has failed shows none.
+    pub async fn matches_state(&self, cluster: &ClusterName) -> Result<bool, EngineError> {
+        let observation = observe(&self.config, cluster).await?;
+        let replies = ask_agents(&self.config, &agents(&self.config, &observation)).await;
+        let is_recorded = |machine: &Machine| {
+            let record = observation.records.get(&node_of(machine));
+            machine.state == MachineState::Removing
+                || record.is_some_and(|it| it.machine.as_ref() == Some(&machine.id) || it.token == machine.token)
+        };
+        let has_other_document = |record: &NodeRecord| {
+            let applied = replies.get(&record.name).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+            record.phase == Phase::Ready && applied.is_some_and(|it| record.document_hash.as_ref() != Some(&it.hash))
+        };
+        Ok(observation.machines.values().all(is_recorded)
+            && !observation.records.values().any(has_other_document)
+            && unrecorded_members(&self.config, cluster, &replies).await?.is_empty())
+    }
+
+    /// The sizes of the groups that have more nodes than an outdated state has recorded from `scale`.
+    pub async fn forgotten_sizes(&self, cluster: &ClusterName) -> Result<BTreeMap<GroupName, u32>, EngineError> {
+        let observation = observe(&self.config, cluster).await?;
+        let Some(record) = &observation.cluster else { return Ok(BTreeMap::new()) };
+        let sizes = observation
+            .existing()
+            .into_iter()
+            .map(|(group, nodes)| (group, u32::try_from(nodes.len()).unwrap_or(u32::MAX)));
+        Ok(sizes.filter(|(group, size)| record.scaled.get(group).is_some_and(|scaled| scaled < size)).collect())
     }
 
     /// Records the settings of the cluster file, and the nodes whose configuration already matches it, so that the next `up`

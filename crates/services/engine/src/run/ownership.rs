@@ -44,7 +44,10 @@ impl NewerOwner {
 impl Prepared {
     /// Known only for a plan that was made under the lease. A state without a record of the cluster takes it over.
     pub fn newer_owner(&self) -> Option<NewerOwner> {
-        let held = self.generation?;
+        self.owner_after(self.generation?)
+    }
+
+    pub fn owner_after(&self, held: Generation) -> Option<NewerOwner> {
         let newest = newest_generation(&self.replies, self.observation.machines.values());
         (newest > held && self.observation.cluster.is_some()).then_some(NewerOwner { held, newest })
     }

@@ -28,8 +28,8 @@ use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
-use crate::state::backlog;
 use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
+use crate::state::{backlog, outdated, rollback};
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -93,6 +93,11 @@ impl<'a> FileGoal<'a> {
     pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
+        let is_preview = engine.generation().await.is_none();
+        if is_preview {
+            // A plan is shown even if the result cannot be stored.
+            Box::pin(rollback::check(&*opened.store, context)).await.ok();
+        }
         let mut version = VersionPlan::new(
             History::of(&opened.name, opened.store.as_ref(), context).await?,
             compiled,
@@ -102,9 +107,12 @@ impl<'a> FileGoal<'a> {
         // What a stopped rollout has left of other resources waits for `up` or `rollback`.
         let extent = if version.keeps_former() { Extent::Nodes } else { extent };
 
-        let sizes = scale::overrides(engine, compiled, &self.scale, self.victims.clone()).await?;
+        let mut sizes = scale::overrides(engine, compiled, &self.scale, self.victims.clone()).await?;
+        if self.scale.is_empty() && outdated::is_set(&context.pki(&opened.name))? {
+            sizes.scaled = Box::pin(engine.forgotten_sizes(&opened.name)).await?;
+        }
         let hosts = opened.hosts(context).map(Arc::new);
-        if engine.generation().await.is_some() {
+        if !is_preview {
             hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
         }
 
@@ -123,6 +131,10 @@ impl<'a> FileGoal<'a> {
         let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_deref())).await?;
         if let Some(record) = &record {
             prepared = Box::pin(self.plan_rollouts(engine, record, prepared, &version, context)).await;
+        }
+        if is_preview && let Some(owner) = prepared.owner_after(opened.store.generation(&opened.name).await?) {
+            let error = owner.error(&opened.name);
+            context.reporter.problem(&error.to_string(), &error.hint());
         }
         for warning in prepared.warnings() {
             context.reporter.warning(warning);

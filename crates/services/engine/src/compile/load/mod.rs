@@ -280,7 +280,11 @@ impl Reach {
             _ => path.to_owned(),
         };
         let is_below = path.canonicalize().is_ok_and(|whole| whole.starts_with(&root));
-        if is_below { Ok(path) } else { Err(io::ErrorKind::NotFound.into()) }
+        if is_below {
+            Ok(path)
+        } else {
+            Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no file {}", path.display())))
+        }
     }
 
     /// The folder of this machine that a file below `root` refers to.

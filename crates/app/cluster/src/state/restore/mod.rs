@@ -1,5 +1,8 @@
 //! Copies the content of a backup into the state. Overwrites nothing that is in use.
 
+pub mod contents;
+mod controller;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Seek as _;
 use std::path::{Path, PathBuf};
@@ -27,6 +30,8 @@ use crate::controller_dir::ControllerDir;
 const LEASE_MS: u64 = 600_000;
 /// A document of each cluster until all are restored, with its owner tag. It allows the same command to continue after a crash.
 const MARK: &str = "restoring";
+/// What single clusters bring along. It admits nobody.
+const WITH_CLUSTERS: [&str; 2] = ["audit", "occopus"];
 /// Maximum number of events to restore.
 const EVENTS_MAX: usize = 100_000;
 
@@ -54,6 +59,8 @@ struct Backup {
     path: PathBuf,
     store: SqlStore,
     entries: Vec<KeptFile>,
+    /// Holds the copy, and so is dropped last.
+    folder: tempfile::TempDir,
 }
 
 /// Restores the clusters in `wanted` and the named CAs in `cas`, or everything if both are empty.
@@ -65,28 +72,39 @@ pub async fn restore(
     context: &Context,
 ) -> Result<Restored, Failure> {
     let store = context.store()?;
-    // Opens a copy, because opening a database upgrades it to the current version.
-    let temporary = tempfile::Builder::new().prefix(".restore-").tempdir_in(&context.paths.state)?;
-    let backup = Backup::open(file, key, &temporary.path().join("muster.db"))?;
+    let backup = Backup::open(&file.to_string_lossy(), fs_err::File::open(file).map(Into::into), key, context)?;
     if wanted.is_empty() && !cas.is_empty() {
         return Ok(Restored {
             clusters: Vec::new(),
             queue: Queue::Skipped,
-            authorities: backup.restore_cas(cas, context)?,
+            authorities: backup.restore_cas(cas, true, context)?,
         });
     }
     let clusters = choose(&backup.store.clusters().await?, wanted)?;
     refuse_existing(&clusters, store.as_ref(), context).await?;
+    let is_whole = wanted.is_empty();
+    let contents = backup.contents(&clusters).await?.selected(is_whole, cas);
+    context
+        .reporter
+        .detail(&format!("This restores, and takes over the running nodes:\n{}", contents.lines().join("\n")));
+    Box::pin(backup.confirm_takeover(&clusters, context)).await?;
+
     let queue = backup.restore_queue(wanted, context)?;
-    let authorities = backup.restore_cas(cas, context)?;
-    let is_shared = |path: &str| ![CLUSTERS, AUTHORITIES].iter().any(|prefix| Path::new(path).starts_with(prefix));
+    let mut authorities =
+        if is_whole || !cas.is_empty() { backup.restore_cas(cas, true, context)? } else { Vec::new() };
+    if !is_whole && cas.is_empty() && !contents.authorities.is_empty() {
+        authorities = backup.restore_cas(&contents.authorities, false, context)?;
+    }
+    let is_below = |path: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| Path::new(path).starts_with(prefix));
+    let is_shared =
+        |path: &str| if is_whole { !is_below(path, &[CLUSTERS, AUTHORITIES]) } else { is_below(path, &WITH_CLUSTERS) };
     let shared = backup.missing(is_shared, context)?;
     context.documents().commit(shared)?;
     for (name, what) in
         [("controller/pki/ca.key", "the controller's keys"), ("controller/operators.json", "the operators")]
     {
         let here = context.documents().get(name)?.map(|found| found.content);
-        if backup.entries.iter().any(|entry| entry.path == name && here.as_ref() != Some(&entry.content)) {
+        if is_whole && backup.entries.iter().any(|entry| entry.path == name && here.as_ref() != Some(&entry.content)) {
             context.reporter.warning(&format!("{what} were not restored, because this state has its own"));
         }
     }
@@ -99,17 +117,27 @@ pub async fn restore(
 }
 
 impl Backup {
-    fn open(file: &Path, key: Option<&Key>, copy: &Path) -> Result<Self, Failure> {
+    /// Opens a copy, because opening a database upgrades it to the current version.
+    fn open(
+        name: &str,
+        file: std::io::Result<std::fs::File>,
+        key: Option<&Key>,
+        context: &Context,
+    ) -> Result<Self, Failure> {
+        muster_stdx::create_private_dir(&context.paths.state)?;
+        let folder = tempfile::Builder::new().prefix(super::backup::TEMPORARY).tempdir_in(&context.paths.state)?;
+        let copy = &folder.path().join("muster.db");
         let bad = |error: &dyn std::fmt::Display| {
             let hint = "give a file written by `muster state backup`";
-            Failure::new(format!("{} is not a valid backup: {error}", file.display()), hint, ExitStatus::BAD_FILE)
+            Failure::new(format!("{name} is not a valid backup: {error}"), hint, ExitStatus::BAD_FILE)
         };
-        let mut original = fs_err::File::open(file).map_err(|error| bad(&error))?;
+        let mut original = file.map_err(|error| bad(&error))?;
+        original.rewind()?;
         let mut plain = muster_stdx::append_private(copy)?;
         let is_encrypted = encrypted_file::is_encrypted(&mut original).map_err(|error| bad(&error))?;
         original.rewind()?;
         if is_encrypted {
-            let missing = || Failure::usage(format!("{} is encrypted", file.display()), "add `--key-file FILE`");
+            let missing = || Failure::usage(format!("{name} is encrypted"), "add `--key-file FILE`");
             encrypted_file::decrypt(key.ok_or_else(missing)?, original, &mut plain).map_err(|error| bad(&error))?;
         } else {
             std::io::copy(&mut original, &mut plain)?;
@@ -120,7 +148,7 @@ impl Backup {
         if let Some(entry) = entries.iter().find(|entry| !files::is_relative(&entry.path)) {
             return Err(bad(&format!("it contains a file outside of the state folder: {}", entry.path)));
         }
-        Ok(Self { path: copy.to_owned(), store: SqlStore::open(copy)?, entries })
+        Ok(Self { path: copy.to_owned(), store: SqlStore::open(copy)?, entries, folder })
     }
 
     /// Writes the chosen files that are missing, and returns the writes for the missing documents.
@@ -141,7 +169,7 @@ impl Backup {
     }
 
     /// Restores these named CAs, or all. One that exists keeps all it has, and gets what it lacks.
-    fn restore_cas(&self, wanted: &[String], context: &Context) -> Result<Vec<String>, Failure> {
+    fn restore_cas(&self, wanted: &[String], are_named: bool, context: &Context) -> Result<Vec<String>, Failure> {
         let mut all: BTreeMap<&str, Vec<(&str, &[u8])>> = BTreeMap::new();
         for KeptFile { path, content } in &self.entries {
             if let [AUTHORITIES, ca, name] = path.splitn(3, '/').collect::<Vec<_>>()[..] {
@@ -163,7 +191,7 @@ impl Backup {
                     let hint = format!(
                         "if the one here is not needed, run `muster ca rm {name}`, then restore with `--ca {name}`"
                     );
-                    if !wanted.is_empty() {
+                    if are_named && !wanted.is_empty() {
                         return Err(Failure::new(message, hint, ExitStatus::FAILED));
                     }
                     context.reporter.problem(&message, &hint);

@@ -1,5 +1,7 @@
 //! Notices that a shared database may have lost commits, by a restore or a failover. Nothing is then removed automatically.
 
+pub mod switchover;
+
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,6 +23,12 @@ pub(super) const TIMELINE: &str = "timeline";
 const UNCONFIRMED: &str = "unconfirmed-expiry";
 const ADVANCE_EVERY: Duration = Duration::from_secs(1);
 
+/// More runs than a failover loses, and far fewer than a takeover skips: nodes of another owner still refuse this state.
+const GENERATIONS_SKIPPED: u32 = 10_000;
+
+/// So that the tasks of one process handle a loss once.
+static CHECKING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 static HAS_CHECKED: AtomicBool = AtomicBool::new(false);
 
 /// A number that each state folder raises in the database, and then notes in a file. If the database has a lower one, it has lost
@@ -84,19 +92,35 @@ pub fn note_writes(context: &Context) {
 /// Marks all clusters as outdated if the database has another timeline than before, or is behind what this machine has seen.
 pub async fn check(store: &dyn Store, context: &Context) -> Result<(), Failure> {
     let Some(server) = context.shared()? else { return Ok(()) };
+    if server.is_replica() {
+        if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            context.reporter.warning("only a read-only replica of the database answers, which may lack recent changes");
+        }
+        return Ok(());
+    }
+    let _checking = CHECKING.lock().await;
     let (counter, documents) = (Counter::of(&server, context)?, context.documents().at(HISTORY));
     let (timeline, recorded) = (server.timeline().map_err(StoreError::from)?, documents.text(TIMELINE)?);
-    let has_lost = recorded.as_ref().is_some_and(|recorded| *recorded != timeline) || counter.is_behind()?;
+    let is_behind = counter.is_behind()?;
+    let has_lost = is_behind || recorded.as_ref().is_some_and(|recorded| *recorded != timeline);
+    if is_behind {
+        muster_queue_sql::note_lost_commits(&server).map_err(anyhow::Error::from)?;
+    }
     if has_lost {
+        let skipped = GENERATIONS_SKIPPED
+            .saturating_mul(muster_sql::promotions_between(recorded.as_deref().unwrap_or_default(), &timeline));
         for cluster in store.clusters().await? {
+            let pki = context.pki(&cluster.name);
+            switchover::note(&pki, &timeline, is_behind)?;
             context.documents_of(&cluster.name).put_json(UNCONFIRMED, &cluster.term)?;
-            if !outdated::is_set(&context.pki(&cluster.name))? {
-                outdated::set(&context.pki(&cluster.name), Some(Outdated::Possibly))?;
+            if !outdated::is_set(&pki)? {
+                outdated::set(&pki, Some(Outdated::Possibly))?;
             }
+            muster_store_sql::skip_generations(&server, &cluster.name, skipped)?;
         }
         context.reporter.problem(
             "the database was restored or has failed over, and may lack recent changes: no cluster is repaired, scaled or expired",
-            "for each cluster, review `muster plan` with its current file, then run `muster up`",
+            "unless a running controller finds that nothing was lost: for each cluster, review `muster plan` with its current file, then run `muster up`",
         );
     }
     if recorded.as_ref() != Some(&timeline) {

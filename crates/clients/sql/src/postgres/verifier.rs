@@ -1,0 +1,141 @@
+//! Accepts the certificates that `PostgreSQL`'s manual produces: of version 1, and with the host only as their common name.
+
+use std::sync::Arc;
+
+use muster_http_api::{HttpError, Trust, tls_verifier};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
+use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+
+const CHAIN_MAX: usize = 6;
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    usual: Arc<dyn ServerCertVerifier>,
+    /// Only those of the user's files: public CAs issue no such certificates.
+    roots: Vec<CertificateDer<'static>>,
+    checks_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    pub(super) fn new(trust: &Trust) -> Result<Self, HttpError> {
+        let files = match trust {
+            Trust::Files(files) | Trust::Issuers(files) => &files[..],
+            _ => &[],
+        };
+        Ok(Self {
+            usual: tls_verifier(trust)?,
+            roots: files.iter().flat_map(CertificateDer::pem_file_iter).flatten().flatten().collect(),
+            checks_name: !matches!(trust, Trust::Issuers(_)),
+            algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
+        })
+    }
+
+    fn leads_to_root(&self, own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let mut last = own;
+        for depth in 0..CHAIN_MAX {
+            let below = parse(last)?;
+            if !below.validity().is_valid() {
+                return Err(CertificateError::Expired.into());
+            }
+            if below.extended_key_usage().map_or(true, |usage| usage.is_some_and(|it| !it.value.server_auth)) {
+                return Err(CertificateError::InvalidPurpose.into());
+            }
+            if below.iter_extensions().any(|it| it.critical && it.parsed_extension().unsupported()) {
+                return Err(CertificateError::UnhandledCriticalExtension.into());
+            }
+            if self.roots.contains(last) {
+                return Ok(());
+            }
+
+            let has_issued = |der: &&CertificateDer<'_>| {
+                parse(der).is_ok_and(|ca| {
+                    (may_issue(&ca, depth) || ca.version == X509Version::V1 && self.roots.contains(der))
+                        && below.issuer() == ca.subject()
+                        && below.verify_signature(Some(ca.public_key())).is_ok()
+                })
+            };
+            last = self.roots.iter().chain(intermediates).find(has_issued).ok_or(CertificateError::UnknownIssuer)?;
+        }
+        Err(CertificateError::UnknownIssuer.into())
+    }
+}
+
+fn parse<'d>(der: &'d CertificateDer<'_>) -> Result<X509Certificate<'d>, Error> {
+    Ok(X509Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?.1)
+}
+
+/// A CA with name constraints is left to the usual verifier.
+fn may_issue(ca: &X509Certificate<'_>, cas_below: usize) -> bool {
+    let Ok(Some(basic)) = ca.basic_constraints() else { return false };
+    basic.value.ca
+        && basic.value.path_len_constraint.is_none_or(|limit| cas_below <= limit as usize)
+        && ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        && matches!(ca.name_constraints(), Ok(None))
+}
+
+fn has_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
+    let name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();
+    match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, own))) => domain.eq_ignore_ascii_case(own),
+        _ => name.eq_ignore_ascii_case(host),
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let usual = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        let own = parse(end_entity)?;
+        if usual.is_ok() || !matches!(own.subject_alternative_name(), Ok(None)) {
+            return usual;
+        }
+        self.leads_to_root(end_entity, intermediates)?;
+        if self.checks_name && !has_common_name(&own, &server_name.to_str()) {
+            return Err(CertificateError::NotValidForName.into());
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let own = parse(certificate)?;
+        let key = &own.public_key().subject_public_key.data;
+        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let is_valid =
+            of_scheme.flat_map(|(_, all)| *all).any(|it| it.verify_signature(key, message, signed.signature()).is_ok());
+        is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(
+            message,
+            &parse(certificate)?.public_key().raw.into(),
+            signed,
+            &self.algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
