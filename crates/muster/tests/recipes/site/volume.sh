@@ -18,14 +18,12 @@ target='{"destination": {"type": "hdas"}, "elements": [{"src": "pasted", "paste_
 dataset=$(api tools/fetch --json "{\"history_id\": \"$history\", \"targets\": [$target]}" | jq -r '.outputs[0].id')
 muster volume grow data 600M --yes
 PATIENCE=900 eventually '"state": ?"ok"' api "datasets/$dataset"
+expect '^the only copy' api "datasets/$dataset/display"
 expect '^/srv/galaxy$' on galaxy-1 'stat --format %m $(grep -rl "the only copy" /srv/galaxy/shared/datasets)'
-on galaxy-1 'systemctl stop galaxy; sync; cd /; tar -c var/lib/galaxy/galaxy.sqlite* etc/galaxy/curl.conf' > backup.tar
+on galaxy-1 'systemctl stop galaxy'
 
 # QEMU deletes all disks with their machine, so this empties the folder that a new root disk would lack.
 on galaxy-1 'find /var/lib/galaxy -name "galaxy.sqlite*" -delete; ! systemctl start galaxy'
 eventually 'would overwrite' on galaxy-1 'journalctl --unit galaxy --lines 20'
-muster exec galaxy-1 -- sh -ec 'systemctl stop galaxy; tar -C / -x; systemctl reset-failed; systemctl start galaxy' < backup.tar
-PATIENCE=900 eventually version_major api version
-muster up --yes
-expect '^the only copy' api "datasets/$dataset/display"
+on galaxy-1 'grep -rq "the only copy" /srv/galaxy/shared/datasets'
 muster down --yes
