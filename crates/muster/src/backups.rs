@@ -67,7 +67,6 @@ impl Interface for Backups {
     }
 }
 
-/// A URL or an absolute path. `HOST:PATH` would name a folder of this machine, where backups are lost with the state.
 /// The given file or folder, or else that of the scheduled backups.
 pub(crate) fn open(given: Option<String>, context: &Context) -> Result<muster_storage::StoragePath, Failure> {
     let none = || Failure::usage("no backups are scheduled", "name a file, a folder or a URL");
@@ -78,6 +77,7 @@ pub(crate) fn open(given: Option<String>, context: &Context) -> Result<muster_st
     crate::storage::open(&place(&target)?, context)
 }
 
+/// A URL or an absolute path. `HOST:PATH` would name a folder of this machine, where backups are lost with the state.
 fn place(target: &str) -> Result<String, Failure> {
     if muster_storage::is_url(target) {
         return Ok(target.to_owned());

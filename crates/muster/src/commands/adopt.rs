@@ -14,6 +14,7 @@ use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_engine::Adopted;
 use muster_operations::backup::adopt::{AdoptRequest, adopt};
+use muster_remote::upload::SentSecrets;
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -86,12 +87,22 @@ documents! {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Under("state", 3, "adopt")),
     documents: &[DOCUMENTS],
-    execution: |_| Execution::new(Route::Change(Permission::Operate)),
+    execution: |args| Execution {
+        reading: args.reading(),
+        secrets: SentSecrets::all_if(args.file.is_some()),
+        ..Execution::new(Route::Change(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
+impl Args {
+    fn reading(&self) -> ReadOptions {
+        ReadOptions { profiles: self.profiles.clone(), name: self.name.clone(), ..ReadOptions::default() }
+    }
+}
+
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let reading = ReadOptions { profiles: args.profiles, name: args.name, ..ReadOptions::default() };
+    let reading = args.reading();
     let request = AdoptRequest { cluster: args.cluster, file: args.file, reading, new_secrets: args.new_secrets };
 
     let mut clusters = Vec::new();

@@ -72,7 +72,8 @@ leaf www.lab.example below -addext extendedKeyUsage=clientAuth
 fails 1 'for servers' muster ca verify below www.lab.example.pem --host www.lab.example
 
 # An older certificate does not replace the current one.
-openssl x509 -in below.pem -CA root.pem -CAkey root.key -days -1 -out expired.pem
+openssl req -new -key below.key -subj /CN=below -addext basicConstraints=CA:TRUE |
+    openssl x509 -req -copy_extensions copy -CA root.pem -CAkey root.key -days -1 -out expired.pem
 fails 64 'does not renew' muster ca import below --cert expired.pem
 cat chain.pem expired.pem >both.pem
 muster ca import below --cert both.pem
@@ -96,7 +97,7 @@ cp middle.crl folder/crl.pem
 muster ca import middle folder --key middle.key --crl top.crl
 both_say invalid middle eve.pem
 cp middle.pem demoCA/cacert.pem
-fails 64 'belongs to another CA' muster ca import top demoCA --cert top.pem --key top.key
+fails 65 'belongs to another CA' muster ca import top demoCA --cert top.pem --key top.key
 
 # An export leaves a newer list of the root, which reaches the intermediate CA when Muster has both.
 leaf direct top

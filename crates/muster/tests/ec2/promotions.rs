@@ -99,10 +99,12 @@ impl<'a> Team<'a> {
         self.eventually(&ask("metrics", "muster_health.*database.*failed"));
         assert!(self.user.muster("status").success().stderr.contains("read-only replica"));
         self.user.muster("exec web-1 -- true").success();
-        self.user.muster("state backup from-replica").success();
+        assert!(self.user.muster("state backup from-replica").success().stderr.contains("read-only replica"));
+        self.eventually("muster exec demo:web-1 --no-stdin -- true");
 
         replica.promote();
         self.is_notified(RECOVERY);
+        self.eventually("muster status demo >status && ! grep file/applied status");
         self.assert_repairs();
         self.finish_task("across", &task);
         assert_eq!(fs_err::read_to_string(self.client.work().join("across.runs")).unwrap(), "\n");
@@ -114,7 +116,7 @@ impl<'a> Team<'a> {
         let [kept, lost, next] = ["kept", "lost", "next"].map(|name| format!("{name}-{size}"));
         let kept_task = self.begin_task(&kept);
         replica.fall_behind();
-        self.eventually(&format!("muster scale demo web={size} --yes"));
+        self.eventually(&format!("muster scale demo app={size} --yes"));
         let (lost_task, machines) = (self.begin_task(&lost), self.machines());
         self.client.write("notes", "");
         fail(self);
@@ -143,8 +145,8 @@ fn promotions_cost_no_machine_and_mix_up_no_task() {
     let ports = [first.port(), free_port(), free_port(), free_port(), free_port()];
     let url = format!("postgres://muster@{}/muster", ports.map(|port| format!("127.0.0.1:{port}")).join(","));
     first.admit(&user.sandbox);
-    user.file("groups: { web: { count: 1..9 } }");
-    for command in ["up", "scale web=2 --yes", &format!("state move {url} --key-file store.key")] {
+    user.file("groups: { app: { node_prefix: web, count: 1..9 } }");
+    for command in ["up", "scale app=2 --yes", &format!("state move {url} --key-file store.key")] {
         user.muster(command).success();
     }
     let mut team = Team::start(&user, &first, &url);

@@ -172,4 +172,9 @@ fn a_remote_operator_sends_the_password_of_the_controller_only_to_the_endpoint_o
         let output = sandbox.muster(&["plan", "infra.yaml"]);
         assert_eq!(output.stderr.contains("does not name the endpoint"), is_refused, "{output}");
     }
+
+    sandbox.write("clouds.yaml", "clouds: { sent: { auth: { auth_url: 'https://127.0.0.1:1' } } }");
+    sandbox.write("cluster.yaml", "cluster: demo\nprovider: openstack\nopenstack: { cloud: sent }\ngroups: { web: }");
+    let output = sandbox.muster(&["plan"]);
+    assert!(output.stderr.contains("there is no clouds.yaml"), "{output}");
 }

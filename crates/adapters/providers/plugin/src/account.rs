@@ -6,7 +6,7 @@ use muster_provider::{Account, Resource};
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::machines::{Location, Machines};
+use crate::machines::Machines;
 use crate::protocol::{Entry, State};
 
 struct OfScope<'a> {
@@ -38,7 +38,7 @@ impl Account for Machines {
     }
 
     async fn confirm_credentials(&self) -> Result<()> {
-        if self.scope.recall::<Location>()?.is_some() { self.remember() } else { Ok(()) }
+        self.remember()
     }
 
     async fn resources(&self) -> Result<Vec<Resource>> {

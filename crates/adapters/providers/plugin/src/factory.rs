@@ -47,6 +47,7 @@ impl PluginFactory {
         let auth_data = settings.auth_data.map(|named| named.or_file_of(earlier.auth_data.as_ref())).transpose()?;
         settings.auth_data = auth_data.map(|named| named.located());
         settings.require_owner_for_auth_data(&earlier)?;
+        settings.note_author(&earlier);
         let ssh = AccessSettings {
             scope: scope.clone(),
             runtime_dir: context.runtime_dir,
@@ -58,7 +59,7 @@ impl PluginFactory {
             Some(transport) => transport,
             None => Arc::new(Process {
                 program: self.plugin.path.to_owned(),
-                withheld: settings.withheld_variables(&earlier, self.plugin.name),
+                withheld: settings.withheld_variables(self.plugin.name),
             }),
         };
         let client = Client::new(self.plugin.name, transport, settings, context.credentials);

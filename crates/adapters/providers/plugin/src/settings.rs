@@ -26,13 +26,23 @@ pub(crate) struct Settings {
     pub(crate) timeout: Option<Duration>,
     /// All other keys.
     pub(crate) passed_on: Map<String, Value>,
+    /// A remote operator of a controller has chosen them.
+    #[serde(default)]
+    are_of_operator: bool,
 }
 
 impl Settings {
-    /// The controller's variables must not go where an operator's new settings say.
-    pub(crate) fn withheld_variables(&self, earlier: &Self, plugin: &str) -> Vec<String> {
-        let is_unchanged = self.credentials == earlier.credentials && self.passed_on == earlier.passed_on;
-        if is_unchanged || !AuthData::is_for_remote_operator() {
+    pub(crate) fn note_author(&mut self, earlier: &Self) {
+        if self.passed_on == earlier.passed_on {
+            self.are_of_operator = earlier.are_of_operator;
+        } else {
+            self.are_of_operator = AuthData::is_for_remote_operator();
+        }
+    }
+
+    /// The controller's variables must not go where an operator's settings say.
+    pub(crate) fn withheld_variables(&self, plugin: &str) -> Vec<String> {
+        if !self.are_of_operator {
             return Vec::new();
         }
         [plugin, "aws", "os"].map(muster_provider::variable_prefix).into()
@@ -58,6 +68,7 @@ pub(crate) fn read(block: Option<&Tree>) -> (Settings, Vec<Diagnostic>) {
     };
     let others = map.entries().iter().filter(|(key, _)| !OWN_KEYS.contains(&key.text.as_str()));
     let settings = Settings {
+        are_of_operator: false,
         passed_on: others.map(|(key, value)| (key.text.clone(), json(value))).collect(),
         jump: map.optional("jump", &mut out),
         auth_data: map.get("auth_data").and_then(|tree| AuthData::read(tree, &mut out)),

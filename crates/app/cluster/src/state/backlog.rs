@@ -11,9 +11,13 @@ const NAME: &str = "backlog";
 
 /// The entries that still apply to these nodes.
 pub fn read(pki: &Documents, records: &[NodeRecord]) -> Result<Backlog, Failure> {
-    let mut backlog: Backlog = pki.json(NAME)?.unwrap_or_default();
+    let mut backlog = read_all(pki)?;
     backlog.retain(|node, missed| records.iter().any(|record| record.name == *node && missed.is_about(record)));
     Ok(backlog)
+}
+
+pub(crate) fn read_all(pki: &Documents) -> Result<Backlog, Failure> {
+    Ok(pki.json(NAME)?.unwrap_or_default())
 }
 
 pub fn exists(pki: &Documents) -> Result<bool, Failure> {
@@ -28,6 +32,19 @@ pub fn write(pki: &Documents, backlog: &Backlog) -> Result<(), Failure> {
 /// Leaves only the revocations.
 pub(crate) fn mark_restored(pki: &Documents) -> Result<(), Failure> {
     Ok(pki.update_json(NAME, |backlog: &mut Backlog| backlog.values_mut().for_each(Missed::mark_restored))?)
+}
+
+/// Takes `mark_restored` back for the entries that nothing else has changed since `before`.
+pub(crate) fn unmark(pki: &Documents, before: &Backlog) -> Result<(), Failure> {
+    Ok(pki.update_json(NAME, |backlog: &mut Backlog| {
+        for (node, earlier) in before {
+            let mut marked = earlier.clone();
+            marked.mark_restored();
+            if backlog.get(node) == Some(&marked) {
+                backlog.insert(node.clone(), earlier.clone());
+            }
+        }
+    })?)
 }
 
 pub(crate) fn add_conditions(backlog: &Backlog, status: &mut StatusDocument) {

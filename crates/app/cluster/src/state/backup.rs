@@ -36,7 +36,10 @@ pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Writte
     let work = private.as_ref().unwrap_or(&beside).path();
     let shared = context.shared()?;
     let (records, queue) = match &shared {
-        Some(server) => export(server, work)?,
+        Some(server) => {
+            super::rollback::warn_of_replica(server, context)?;
+            export(server, work)?
+        }
         None => (context.paths.database(), queue_file(context)),
     };
     let mut copy = work.join("backup");

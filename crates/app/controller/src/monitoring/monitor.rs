@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use muster_api::StatusDocument;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_types::{ClusterName, NodeName, ResourceKind, Timestamp};
+use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -133,8 +134,13 @@ impl Monitor {
             return Err("failed: the database cannot be used\n".to_owned());
         }
         let latest = self.latest();
-        let mut conditions = latest.iter().flat_map(|latest| &latest.sample.status.conditions);
-        if conditions.any(|it| it.key() == (ResourceKind::File, "owner")) || !self.unobservable(&latest).is_empty() {
+        let is_out_of_reach = |Latest { sample, .. }: &Latest| {
+            let StatusDocument { nodes, conditions, .. } = &sample.status;
+            let is_silent =
+                nodes.iter().all(|node| node.agent.is_none()) && nodes.iter().any(|node| node.phase == Phase::Failed);
+            is_silent || conditions.iter().any(|it| it.key() == (ResourceKind::File, "owner"))
+        };
+        if latest.iter().any(is_out_of_reach) || !self.unobservable(&latest).is_empty() {
             return Ok("warning: a cluster cannot be observed, or has another owner\n".to_owned());
         }
         Ok("ok\n".to_owned())

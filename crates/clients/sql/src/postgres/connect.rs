@@ -65,13 +65,13 @@ impl Drop for Link {
 /// `notified` changes with each notification that the connection gets.
 pub(super) async fn connect(settings: &Settings, notified: Option<watch::Sender<()>>) -> Result<Link, Error> {
     let (mut reasons, mut read_only) = (Vec::new(), None);
-    let is_first = settings.has_connected.get().is_none();
+    let is_first = settings.first_refusals.get().is_none();
     for (position, host) in settings.hosts.iter().enumerate() {
         let reason = match attempt(settings, host, notified.clone()).await {
             Ok(link) if link.is_writable => {
                 let later = if is_first { &settings.hosts[position + 1..] } else { &[] };
                 let successor = successor(settings, later, link.timeline).await;
-                return Ok(chosen(successor.unwrap_or(link), settings));
+                return Ok(chosen(successor.unwrap_or(link), reasons, settings));
             }
             Ok(link) if !link.is_replica || settings.uses_replica.get() != Some(&false) => {
                 read_only.get_or_insert(link);
@@ -83,7 +83,7 @@ pub(super) async fn connect(settings: &Settings, notified: Option<watch::Sender<
         reasons.push(if settings.hosts.len() > 1 { format!("{}:{}: {reason}", host.name, host.port) } else { reason });
     }
     if let Some(link) = read_only {
-        return Ok(chosen(link, settings));
+        return Ok(chosen(link, reasons, settings));
     }
     reasons.extend(
         settings.ignored_password_file().map(|file| format!("{} is ignored until it has mode 0600", file.display())),
@@ -96,10 +96,10 @@ pub(super) fn reason(error: &tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| chain(error), |error| error.message().to_owned())
 }
 
-fn chosen(link: Link, settings: &Settings) -> Link {
+fn chosen(link: Link, refusals: Vec<String>, settings: &Settings) -> Link {
     settings.newest.note(link.timeline);
     settings.uses_replica.get_or_init(|| link.is_replica);
-    settings.has_connected.get_or_init(|| ());
+    settings.first_refusals.get_or_init(|| refusals);
     link
 }
 
@@ -115,11 +115,12 @@ pub(super) async fn successor(settings: &Settings, hosts: &[Host], timeline: Opt
 async fn attempt(settings: &Settings, host: &Host, notified: Option<watch::Sender<()>>) -> Result<Link, String> {
     let late = |_| format!("no answer within {} s", settings.connect_timeout.as_secs());
     let link = timeout(settings.connect_timeout, Box::pin(log_in(settings, host, notified))).await.map_err(late)??;
-    if settings.has_connected.get().is_none() {
+    if settings.first_refusals.get().is_none() {
         let probe = async {
             pooler::shares_sessions(&link.client, &log_in(settings, host, None).await.ok()?.client).await.ok()
         };
-        if timeout(settings.connect_timeout, Box::pin(probe)).await == Ok(Some(true)) {
+        let is_full = |_| "a second session gets no answer; if there is a pooler, it is full".to_owned();
+        if timeout(settings.connect_timeout, Box::pin(probe)).await.map_err(is_full)? == Some(true) {
             return Err(pooler::REFUSAL.to_owned());
         }
     }

@@ -123,9 +123,22 @@ impl Server {
         self.plain_connection().timeline()
     }
 
-    /// Its data may be older than the primary's, and this process cannot write.
-    pub fn is_replica(&self) -> bool {
-        self.pool.settings.uses_replica.get() == Some(&true)
+    /// Set if this process reads a replica, and so cannot write.
+    pub fn replica_warning(&self) -> Result<Option<String>, Error> {
+        let settings = &self.pool.settings;
+        if settings.uses_replica.get() != Some(&true) {
+            return Ok(None);
+        }
+        let sql =
+            "SELECT coalesce(CAST(date_trunc('second', pg_last_xact_replay_timestamp()) AS text), 'before its start')";
+        let last: String = self.plain_connection().one(sql, &[])?.get(0)?;
+        let warning = format!("only a read-only replica of the database answers, whose last change is from {last}");
+        Ok(Some([&[warning][..], settings.first_refusals.get().map_or(&[][..], Vec::as_slice)].concat().join("; ")))
+    }
+
+    /// Whether this process has become the active controller.
+    pub fn has_control(&self) -> bool {
+        self.shared.control.lock().is_some()
     }
 
     /// Leaves a primary that still runs although another host was promoted.

@@ -71,7 +71,8 @@ pub struct Settings {
     pub(super) newest: Arc<NewestTimeline>,
     /// Set by the first connection. A process that has read the older data of a replica must not write, and the reverse.
     pub(super) uses_replica: Arc<OnceLock<bool>>,
-    pub(super) has_connected: Arc<OnceLock<()>>,
+    /// Why the first connection has passed over other hosts.
+    pub(super) first_refusals: Arc<OnceLock<Vec<String>>>,
     pub(super) certificate: Option<ClientCertificate>,
     password: Option<String>,
     password_file: PathBuf,
@@ -150,7 +151,7 @@ impl Settings {
             },
             newest: Arc::default(),
             uses_replica: Arc::default(),
-            has_connected: Arc::default(),
+            first_refusals: Arc::default(),
             certificate: (values.contains_key("sslcert") || certificate.certificate.exists()).then_some(certificate),
             password: values.get("password").cloned(),
             password_file: file("passfile", ".pgpass"),
@@ -161,7 +162,8 @@ impl Settings {
     /// Keeps the newest timeline in this file, so that later processes refuse a former primary too.
     #[must_use]
     pub fn with_timeline_in(self, file: PathBuf) -> Self {
-        Self { newest: Arc::new(NewestTimeline::in_file(file)), ..self }
+        let hosts = self.hosts.iter().map(|host| format!("{}:{}", host.address, host.port)).collect();
+        Self { newest: Arc::new(NewestTimeline::in_file(file, hosts)), ..self }
     }
 
     #[must_use]

@@ -1,5 +1,6 @@
 //! Remembers the newest timeline of the database. Each promotion raises it, so a server with an older one is a former primary.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
@@ -17,8 +18,10 @@ pub(super) struct Timeline {
 #[derive(Default)]
 pub(super) struct NewestTimeline {
     seen: Mutex<Option<Timeline>>,
-    /// Shared with the other processes of this machine.
+    /// Shared with the other processes of this machine. Its lines are `SYSTEM NUMBER HOST`: a copy of the database that is
+    /// tried under another URL says nothing about these hosts.
     file: Option<PathBuf>,
+    hosts: Vec<String>,
 }
 
 impl Timeline {
@@ -41,8 +44,8 @@ impl Timeline {
 }
 
 impl NewestTimeline {
-    pub(super) fn in_file(file: PathBuf) -> Self {
-        Self { seen: Mutex::default(), file: Some(file) }
+    pub(super) fn in_file(file: PathBuf, hosts: Vec<String>) -> Self {
+        Self { seen: Mutex::default(), file: Some(file), hosts }
     }
 
     pub(super) fn is_after(&self, timeline: Option<Timeline>) -> bool {
@@ -52,7 +55,8 @@ impl NewestTimeline {
     /// Fails for a former primary.
     pub(super) fn check(&self, timeline: Option<Timeline>) -> Result<(), String> {
         let Some(timeline) = timeline else { return Ok(()) };
-        let mut known = [*self.seen.lock(), self.noted()].into_iter().flatten();
+        let mut noted = self.noted();
+        let mut known = self.hosts.iter().filter_map(|host| noted.remove(host)).chain(*self.seen.lock());
         let Some(newest) = known.find(|newest| timeline.precedes(*newest)) else { return Ok(()) };
         let file = self.file.as_ref().map(|file| format!("delete {} and ", file.display())).unwrap_or_default();
         Err(format!(
@@ -62,20 +66,28 @@ impl NewestTimeline {
     }
 
     pub(super) fn note(&self, timeline: Option<Timeline>) {
-        let Some(Timeline { system: Some(system), number }) = timeline.filter(|_| self.check(timeline).is_ok()) else {
-            return;
-        };
-        *self.seen.lock() = timeline;
-        if let Some(file) = self.file.as_ref().filter(|_| self.noted() != timeline) {
+        let Some(timeline) = timeline.filter(|it| it.system.is_some() && self.check(timeline).is_ok()) else { return };
+        *self.seen.lock() = Some(timeline);
+
+        let mut noted = self.noted();
+        if let Some(file) = &self.file
+            && self.hosts.iter().any(|host| noted.get(host) != Some(&timeline))
+        {
+            noted.extend(self.hosts.iter().map(|host| (host.clone(), timeline)));
+            let lines: Vec<String> =
+                noted.iter().filter_map(|(host, it)| Some(format!("{} {} {host}", it.system?, it.number))).collect();
             // Without the file, this process still knows it.
-            muster_stdx::write_atomic(file, format!("{system} {number}").as_bytes(), 0o600).ok();
+            muster_stdx::write_atomic(file, lines.join("\n").as_bytes(), 0o600).ok();
         }
     }
 
-    fn noted(&self) -> Option<Timeline> {
-        let text = fs_err::read_to_string(self.file.as_ref()?).ok()?;
-        let (system, number) = text.split_once(' ')?;
-        Some(Timeline { system: system.parse().ok(), number: number.parse().ok()? })
+    fn noted(&self) -> BTreeMap<String, Timeline> {
+        let text = self.file.as_ref().and_then(|file| fs_err::read_to_string(file).ok()).unwrap_or_default();
+        let entry = |line: &str| {
+            let [system, number, host] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
+            Some((host.to_owned(), Timeline { system: system.parse().ok(), number: number.parse().ok()? }))
+        };
+        text.lines().filter_map(entry).collect()
     }
 }
 
@@ -84,4 +96,24 @@ impl NewestTimeline {
 pub fn promotions_between(earlier: &str, later: &str) -> u32 {
     let number = |text: &str| u32::from_str_radix(text.get(..8)?, 16).ok();
     number(later).zip(number(earlier)).map_or(1, |(later, earlier)| later.saturating_sub(earlier).max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_counts_for_the_hosts_of_its_url_and_for_its_system() {
+        let folder = tempfile::tempdir().unwrap();
+        let of = |hosts: &str| {
+            NewestTimeline::in_file(folder.path().join("timeline"), hosts.split(',').map(str::to_owned).collect())
+        };
+        let timeline = |system, number| Some(Timeline { system: Some(system), number });
+
+        of("a,b").note(timeline(7, 2));
+        of("copy").note(timeline(7, 3));
+        assert_eq!(of("a,b").check(timeline(7, 2)), Ok(()));
+        assert!(of("a").check(timeline(7, 1)).unwrap_err().contains("former primary"));
+        assert_eq!(of("a").check(timeline(8, 1)), Ok(()));
+    }
 }

@@ -8,7 +8,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
-use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate, X509Version};
 
 const CHAIN_MAX: usize = 6;
 
@@ -78,6 +78,17 @@ fn may_issue(ca: &X509Certificate<'_>, cas_below: usize) -> bool {
         && matches!(ca.name_constraints(), Ok(None))
 }
 
+/// The common name counts only without an alternative name of the host's type.
+fn has_names_like(certificate: &X509Certificate<'_>, host: &ServerName<'_>) -> bool {
+    let Ok(names) = certificate.subject_alternative_name() else { return true };
+    names.iter().flat_map(|names| &names.value.general_names).any(|name| {
+        matches!(
+            (name, host),
+            (GeneralName::DNSName(_), ServerName::DnsName(_)) | (GeneralName::IPAddress(_), ServerName::IpAddress(_))
+        )
+    })
+}
+
 fn has_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
     let name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();
     match (name.strip_prefix("*."), host.split_once('.')) {
@@ -97,7 +108,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let usual = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         let own = parse(end_entity)?;
-        if usual.is_ok() || !matches!(own.subject_alternative_name(), Ok(None)) {
+        if usual.is_ok() || has_names_like(&own, server_name) {
             return usual;
         }
         self.leads_to_root(end_entity, intermediates)?;

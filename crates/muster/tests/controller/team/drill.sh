@@ -17,7 +17,7 @@ exits 65 elsewhere muster state verify damaged --key-file key
 touch "backups/muster-20200101-000000-0000-${name##*-}" backups/muster-20200101-000000-0000-0.muster-backup
 eventually '^1$' sh -c 'ls backups | grep -c 20200101'
 
-refused 'controller is still running demo' elsewhere muster state restore saved demo --key-file key
+refused 'may still be running demo' elsewhere muster state restore saved demo --key-file key
 on web-1 true
 expect 'cluster demo: web-1' elsewhere muster state restore saved demo --key-file key --yes
 refused '' grep -e boss -e unused <(elsewhere muster operator ls; elsewhere muster ca ls)
@@ -30,3 +30,6 @@ halt
 rm -r other
 elsewhere muster state restore saved --key-file key
 muster state adopt demo --yes
+muster stop --yes
+rm -r other
+refused 'may still be running demo' elsewhere muster state restore saved --key-file key

@@ -29,7 +29,12 @@ expect as-operate muster --context local ls
 refused '' grep controller/ <(muster --context local ls)
 describe_cloud 'strict: { region: of-the-operator }'
 refused 'wrong password' muster up --yes
-refused 'wrong password' muster up --yes
+echo first-password >own
+describe_cloud 'secrets: { own: "file:own" }' 'strict: { region: of-the-operator, credentials: { password: own } }'
+muster up --yes
+muster status
+STRICT_PASSWORD=first-password muster --context local status
+test ! -e bin/leaked
 
 PGPASSWORD=unused muster worker &
 muster task submit --wait -- sh -c '! env | grep -e PGPASSWORD -e MUSTER_STORE'

@@ -37,6 +37,7 @@ for source in env:PASSWORD file:bin/password 'command:cat bin/password'; do
     describe_cloud "secrets: { own: '$source' }" 'strict: { credentials: { password: own } }'
     PASSWORD=$(cat bin/password) muster up --yes
     echo "password-$RANDOM-new" >bin/password
+    [[ $source == command:* ]] || PASSWORD=$(cat bin/password) muster state adopt --file cluster.yaml --yes
     PASSWORD=$(cat bin/password) muster down --yes
 done
 ! $is_remote || muster context rm operate

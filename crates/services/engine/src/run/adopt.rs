@@ -92,7 +92,7 @@ impl Engine {
         Ok(adopted)
     }
 
-    /// Whether no machine or agent shows a change that the state lacks. A node that has failed shows none.
+    /// Whether no machine or agent shows a change that the state lacks. A machine that is gone or off may be one.
     pub async fn matches_state(&self, cluster: &ClusterName) -> Result<bool, EngineError> {
         let observation = observe(&self.config, cluster).await?;
         let replies = ask_agents(&self.config, &agents(&self.config, &observation)).await;
@@ -101,24 +101,34 @@ impl Engine {
             machine.state == MachineState::Removing
                 || record.is_some_and(|it| it.machine.as_ref() == Some(&machine.id) || it.token == machine.token)
         };
-        let has_other_document = |record: &NodeRecord| {
+        let differs = |record: &NodeRecord| {
             let applied = replies.get(&record.name).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
-            record.phase == Phase::Ready && applied.is_some_and(|it| record.document_hash.as_ref() != Some(&it.hash))
+            let runs = observation.machine(&record.name).is_some_and(|it| it.state == MachineState::Running);
+            match record.phase {
+                Phase::Ready => !runs || applied.is_some_and(|it| record.document_hash.as_ref() != Some(&it.hash)),
+                Phase::Stopped => runs,
+                _ => false,
+            }
         };
         Ok(observation.machines.values().all(is_recorded)
-            && !observation.records.values().any(has_other_document)
+            && !observation.records.values().any(differs)
             && unrecorded_members(&self.config, cluster, &replies).await?.is_empty())
     }
 
     /// The sizes of the groups that have more nodes than an outdated state has recorded from `scale`.
-    pub async fn forgotten_sizes(&self, cluster: &ClusterName) -> Result<BTreeMap<GroupName, u32>, EngineError> {
-        let observation = observe(&self.config, cluster).await?;
+    pub async fn forgotten_sizes(
+        &self,
+        desired_state: &dyn DesiredState,
+    ) -> Result<BTreeMap<GroupName, u32>, EngineError> {
+        let observation = observe(&self.config, desired_state.cluster()).await?;
         let Some(record) = &observation.cluster else { return Ok(BTreeMap::new()) };
-        let sizes = observation
-            .existing()
-            .into_iter()
-            .map(|(group, nodes)| (group, u32::try_from(nodes.len()).unwrap_or(u32::MAX)));
-        Ok(sizes.filter(|(group, size)| record.scaled.get(group).is_some_and(|scaled| scaled < size)).collect())
+        // The tag of a machine has the first name of a group that was renamed.
+        let mut sizes = BTreeMap::new();
+        for group in observation.existing().values().flatten().filter_map(|node| desired_state.group_of(node)) {
+            *sizes.entry(group).or_default() += 1;
+        }
+        sizes.retain(|group, size| record.scaled.get(group).is_some_and(|scaled| scaled < size));
+        Ok(sizes)
     }
 
     /// Records the settings of the cluster file, and the nodes whose configuration already matches it, so that the next `up`

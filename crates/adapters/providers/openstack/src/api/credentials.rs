@@ -46,7 +46,10 @@ impl Environment {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let mut environment = Self::of_variables(variables.collect());
-        environment.folders.splice(..0, std::env::current_dir().ok());
+        // An operator's files must not say where the controller's password goes.
+        if !muster_cloud::AuthData::is_for_remote_operator() {
+            environment.folders.splice(..0, std::env::current_dir().ok());
+        }
         environment
     }
 

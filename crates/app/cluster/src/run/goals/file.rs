@@ -109,7 +109,7 @@ impl<'a> FileGoal<'a> {
 
         let mut sizes = scale::overrides(engine, compiled, &self.scale, self.victims.clone()).await?;
         if self.scale.is_empty() && outdated::is_set(&context.pki(&opened.name))? {
-            sizes.scaled = Box::pin(engine.forgotten_sizes(&opened.name)).await?;
+            sizes.scaled = Box::pin(engine.forgotten_sizes(compiled)).await?;
         }
         let hosts = opened.hosts(context).map(Arc::new);
         if !is_preview {

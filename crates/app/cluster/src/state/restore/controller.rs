@@ -31,14 +31,14 @@ impl Backup {
         saved.paths.state = self.folder.path().join("state");
         let answers = join_all(clusters.iter().map(|record| self.has_controller(record, &saved))).await;
 
-        // Nodes that cannot be asked are not taken over either, which the restore reports.
+        // If not even the provider opens, nothing is taken over, which the restore reports.
         let running = clusters.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
         let names = running.map(|(record, _)| record.name.as_str()).collect::<Vec<_>>().join(", ");
         if names.is_empty() {
             return Ok(());
         }
         let hint = "`muster state verify` checks a backup without touching a node";
-        context.reporter.problem(&format!("a controller is still running {names}"), hint);
+        context.reporter.problem(&format!("a controller may still be running {names}"), hint);
         let is_agreed = context
             .confirm("Take the nodes over? That controller and its operators can then no longer change them.")?;
         is_agreed.then_some(()).ok_or_else(|| Failure::declined("nothing was restored", ""))
@@ -59,7 +59,14 @@ impl Backup {
             let answers = on_each(&links, &nodes, |_, link| async move {
                 Ok(tokio::time::timeout(ANSWER_TIMEOUT, link.ask(&LOAD, &())).await.ok().and_then(Result::ok))
             });
-            let ages = answers.await.into_iter().filter_map(|(_, answer)| answer.ok()??.controller_age_ms);
+            let replies: Vec<_> = answers.await.into_iter().filter_map(|(_, answer)| answer.ok()?).collect();
+            if replies.is_empty() {
+                // Machines in a cloud are taken over by their tags, also if they are stopped or cannot be reached.
+                let is_in_cloud = providers.each().any(|provider| provider.capabilities().cloud_resources.is_some());
+                let had_controller = Authority::exists(&saved.documents.at("controller/pki"))?;
+                return Ok(is_in_cloud && had_controller && !nodes.is_empty());
+            }
+            let ages = replies.iter().filter_map(|reply| reply.controller_age_ms);
             match ages.min().map(Duration::from_millis).filter(|age| *age < SILENCE_MAX) {
                 None => return Ok(false),
                 Some(age) if age < waited => return Ok(true),

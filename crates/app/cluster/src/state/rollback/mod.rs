@@ -39,17 +39,31 @@ struct Counter {
     file: PathBuf,
     /// Begins the file, which says nothing about another state.
     prefix: String,
+    /// The server's, which ends the file.
+    timeline: String,
 }
 
 impl Counter {
     fn of(server: &Server, context: &Context) -> Result<Self, Failure> {
         let (documents, name) = (context.documents().at(HISTORY), backend::folder_id(&context.paths)?);
-        Ok(Self { documents, name, file: context.paths.state.join(COUNTER), prefix: format!("{} ", server.id()) })
+        let timeline = server.timeline().map_err(StoreError::from)?;
+        Ok(Self {
+            documents,
+            name,
+            timeline,
+            file: context.paths.state.join(COUNTER),
+            prefix: format!("{} ", server.id()),
+        })
     }
 
     fn noted(&self) -> u64 {
         let text = fs_err::read_to_string(&self.file).unwrap_or_default();
-        text.strip_prefix(&self.prefix).and_then(|value| value.parse().ok()).unwrap_or(0)
+        text.strip_prefix(&self.prefix).and_then(|value| value.split(' ').next()?.parse().ok()).unwrap_or(0)
+    }
+
+    fn is_from_earlier_timeline(&self) -> bool {
+        let text = fs_err::read_to_string(&self.file).unwrap_or_default();
+        text.split(' ').nth(2).is_some_and(|noted| noted != self.timeline)
     }
 
     fn is_behind(&self) -> Result<bool, Failure> {
@@ -74,7 +88,12 @@ impl Counter {
         })?;
         if let Some(raised) = raised {
             // Without the file, the timeline is still compared.
-            muster_stdx::write_whole(&self.file, format!("{}{raised}", self.prefix).as_bytes(), 0o600).ok();
+            muster_stdx::write_whole(
+                &self.file,
+                format!("{}{raised} {}", self.prefix, self.timeline).as_bytes(),
+                0o600,
+            )
+            .ok();
         }
         Ok(())
     }
@@ -89,24 +108,40 @@ pub fn note_writes(context: &Context) {
     }
 }
 
+/// Returns whether this process reads a replica.
+pub(super) fn warn_of_replica(server: &Server, context: &Context) -> Result<bool, Failure> {
+    let Some(warning) = server.replica_warning().map_err(StoreError::from)? else { return Ok(false) };
+    if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+        context.reporter.warning(&warning);
+    }
+    Ok(true)
+}
+
 /// Marks all clusters as outdated if the database has another timeline than before, or is behind what this machine has seen.
 pub async fn check(store: &dyn Store, context: &Context) -> Result<(), Failure> {
     let Some(server) = context.shared()? else { return Ok(()) };
-    if server.is_replica() {
-        if !HAS_WARNED.swap(true, Ordering::Relaxed) {
-            context.reporter.warning("only a read-only replica of the database answers, which may lack recent changes");
-        }
+    if warn_of_replica(&server, context)? {
         return Ok(());
     }
     let _checking = CHECKING.lock().await;
     let (counter, documents) = (Counter::of(&server, context)?, context.documents().at(HISTORY));
-    let (timeline, recorded) = (server.timeline().map_err(StoreError::from)?, documents.text(TIMELINE)?);
+    let (timeline, recorded) = (counter.timeline.clone(), documents.text(TIMELINE)?);
     let is_behind = counter.is_behind()?;
     let has_lost = is_behind || recorded.as_ref().is_some_and(|recorded| *recorded != timeline);
-    if is_behind {
-        muster_queue_sql::note_lost_commits(&server).map_err(anyhow::Error::from)?;
-    }
-    if has_lost {
+    // Another machine has noticed this promotion, perhaps days ago.
+    let is_known = recorded.as_ref() == Some(&timeline) && counter.is_from_earlier_timeline();
+    if has_lost && is_known {
+        for cluster in store.clusters().await? {
+            switchover::refute(&context.pki(&cluster.name), &timeline)?;
+        }
+        context.reporter.problem(
+            "a failover of the database has lost the last changes from this machine",
+            "check them with `muster plan` and `muster audit`",
+        );
+    } else if has_lost {
+        if is_behind {
+            muster_queue_sql::note_lost_commits(&server).map_err(anyhow::Error::from)?;
+        }
         let skipped = GENERATIONS_SKIPPED
             .saturating_mul(muster_sql::promotions_between(recorded.as_deref().unwrap_or_default(), &timeline));
         for cluster in store.clusters().await? {

@@ -1,6 +1,6 @@
 //! Lets the controller continue after a promotion that has lost nothing.
 //!
-//! Each controller commits a counter every second. Replicas apply commits in order, so if its last value is there, so is all
+//! The active controller commits a counter every second. Replicas apply commits in order, so if its last value is there, so is all
 //! that came before it. What others may have done since would show on the machines.
 
 use std::time::Duration;
@@ -11,11 +11,13 @@ use muster_types::ClusterName;
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
-use crate::state::outdated;
+use crate::state::{backlog, outdated};
+use muster_engine::missed::Backlog;
 
 /// A document next to the keys of a cluster.
 const NAME: &str = "promotion";
-/// A file in the state folder with the timeline of the controller's last heartbeat.
+/// A file in the state folder with the process and the timeline of the active controller's last heartbeat. A controller
+/// keeps its process when it becomes a standby.
 const HEARTBEAT: &str = "shared-state.heartbeat";
 /// A controller that was cut off for longer cannot say what has happened meanwhile.
 const GAP_MAX: Duration = Duration::from_mins(2);
@@ -25,6 +27,8 @@ const GAP_MAX: Duration = Duration::from_mins(2);
 struct Promotion {
     timeline: String,
     verdict: Verdict,
+    /// As it was before the mark took its approvals away.
+    backlog: Backlog,
 }
 
 #[derive(Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +45,7 @@ enum Verdict {
 
 /// Called before the cluster is marked as outdated.
 pub(super) fn note(pki: &Documents, timeline: &str, is_behind: bool) -> Result<(), Failure> {
+    let backlog = backlog::read_all(pki)?;
     let was_outdated = outdated::is_set(pki)?;
     Ok(pki.update_json(NAME, |last: &mut Promotion| {
         last.verdict = match (last.timeline == timeline, last.verdict) {
@@ -52,7 +57,20 @@ pub(super) fn note(pki: &Documents, timeline: &str, is_behind: bool) -> Result<(
             (false, _) => Verdict::Unknown,
         };
         timeline.clone_into(&mut last.timeline);
+        if !was_outdated {
+            last.backlog.clone_from(&backlog);
+        }
     })?)
+}
+
+/// Called when a machine misses its commits after the promotion was handled.
+pub(super) fn refute(pki: &Documents, timeline: &str) -> Result<(), Failure> {
+    advance(pki, timeline, Verdict::Unknown, Verdict::Lossy)?;
+    advance(pki, timeline, Verdict::HeartbeatKept, Verdict::Lossy)?;
+    if advance(pki, timeline, Verdict::Lossless, Verdict::Lossy)? {
+        outdated::set(pki, Some(outdated::Outdated::Possibly))?;
+    }
+    Ok(())
 }
 
 /// Called by each controller every second.
@@ -61,7 +79,8 @@ pub async fn heartbeat(store: &dyn Store, context: &Context) -> Result<(), Failu
     let (file, timeline) = (context.paths.state.join(HEARTBEAT), server.timeline().map_err(StoreError::from)?);
     super::check(store, context).await?;
 
-    let last = fs_err::read_to_string(&file).unwrap_or_default();
+    let (process, text) = (format!("{} ", std::process::id()), fs_err::read_to_string(&file).unwrap_or_default());
+    let last = text.strip_prefix(&process).unwrap_or_default();
     let age = fs_err::metadata(&file).and_then(|found| found.modified()).ok().and_then(|at| at.elapsed().ok());
     // Other tables are from a dump.
     let has_same_tables = last.split('-').nth(1) == timeline.split('-').nth(1);
@@ -71,7 +90,11 @@ pub async fn heartbeat(store: &dyn Store, context: &Context) -> Result<(), Failu
         }
     }
     // Without the file, the next promotion needs an `up`.
-    muster_stdx::write_whole(&file, timeline.as_bytes(), 0o600).ok();
+    if server.has_control() {
+        muster_stdx::write_whole(&file, format!("{process}{timeline}").as_bytes(), 0o600).ok();
+    } else {
+        fs_err::remove_file(file).ok();
+    }
     Ok(())
 }
 
@@ -82,9 +105,10 @@ pub async fn resume(
     context: &Context,
 ) -> Result<(), Failure> {
     let pki = context.pki(cluster);
-    let Some(Promotion { timeline, verdict: Verdict::HeartbeatKept }) = pki.json(NAME)? else { return Ok(()) };
+    let Some(Promotion { timeline, verdict: Verdict::HeartbeatKept, backlog }) = pki.json(NAME)? else { return Ok(()) };
     let verdict = if is_unchanged.await? { Verdict::Lossless } else { Verdict::Lossy };
     if advance(&pki, &timeline, Verdict::HeartbeatKept, verdict)? && verdict == Verdict::Lossless {
+        backlog::unmark(&pki, &backlog)?;
         outdated::clear(&pki)?;
         // Another machine may just have found a loss, and relied on the mark.
         if pki.json::<Promotion>(NAME)?.is_some_and(|last| last.verdict != Verdict::Lossless) {
@@ -103,4 +127,28 @@ fn advance(pki: &Documents, timeline: &str, from: Verdict, to: Verdict) -> Resul
         }
         applies
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_machine_takes_back_only_the_verdict_that_nothing_was_lost() {
+        for (verdict, is_outdated) in [(Verdict::Lossless, true), (Verdict::Lossy, false)] {
+            let pki = Documents::in_memory();
+            note(&pki, "2", false).unwrap();
+            assert!(advance(&pki, "2", Verdict::Unknown, verdict).unwrap());
+            refute(&pki, "2").unwrap();
+            assert_eq!(outdated::is_set(&pki).unwrap(), is_outdated);
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_was_outdated_before_is_not_resumed() {
+        let pki = Documents::in_memory();
+        outdated::set(&pki, Some(outdated::Outdated::Possibly)).unwrap();
+        note(&pki, "2", false).unwrap();
+        assert!(!advance(&pki, "2", Verdict::Unknown, Verdict::HeartbeatKept).unwrap());
+    }
 }
