@@ -14,7 +14,7 @@ head -c -9 saved >damaged
 exits 65 elsewhere muster state verify damaged --key-file key
 
 # One that the state has forgotten, and one of another state.
-touch "backups/muster-20200101-000000-0000-${name##*-}" backups/muster-20200101-000000-0000-0.muster-backup
+touch "backups/muster-20200101-000000-0000${name: -23}" backups/muster-20200101-000000-0000-0.muster-backup
 eventually '^1$' sh -c 'ls backups | grep -c 20200101'
 
 refused 'may still be running demo' elsewhere muster state restore saved demo --key-file key

@@ -28,7 +28,7 @@ refused denied log_in late root hub1
 log_in kept root hub1
 
 log_in unknown root hub1
-refused 'rotate lab --replace' muster access end unknown --yes
+refused 'rotate lab --replace' muster access end unknown --yes --json
 refused denied log_in unknown root hub1
 new_computer
 muster state restore monday
