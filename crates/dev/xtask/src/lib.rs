@@ -49,6 +49,8 @@ enum Command {
     Soak(Passed),
     /// Build the release files: a tarball, a Debian package, checksums, and a bill of materials
     Dist(Passed),
+    /// Build the manual as a site with search in target/site, and check its links
+    Docs,
     /// Write all generated files
     Generate(generate::Args),
 }
@@ -66,6 +68,9 @@ pub fn run() -> Result<()> {
     match Cli::parse().command {
         Command::Setup => setup::run(),
         Command::Test(args) => test::run(&args),
+        Command::Docs => {
+            shell::run(setup::mkdocs()?.command("mkdocs", &["build", "--strict", "-f", ".config/mkdocs.yml"]))
+        }
         Command::Check => verify::check(),
         Command::Lint => verify::lint(),
         Command::Verify => verify::run(),

@@ -52,3 +52,15 @@ fn a_busy_page_of_500_nodes_does_not_grow() {
 fn operators_find_failed_services_and_volumes_in_the_browser() {
     run("test/resources.js", &[]);
 }
+
+#[test]
+fn the_manual_builds_without_a_broken_link_and_can_be_searched() {
+    let (python, site) = (Path::new(ROOT).join("target/tools/mkdocs/bin/python"), tempfile::tempdir().unwrap());
+    if !python.exists() {
+        skipped("MkDocs is missing: run `cargo xtask setup`");
+    }
+    let mut build = Command::new(python);
+    build.args("-B -m mkdocs build --strict -f .config/mkdocs.yml -d".split(' ')).arg(site.path()).current_dir(ROOT);
+    Running::start(build).wait_within(Duration::from_mins(10)).success();
+    run("test/manual.js", &[crate::utf8(site.path())]);
+}

@@ -42,7 +42,7 @@ pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
     let mut missing = debian::missing_for_tests(areas);
     missing.extend(NEXTEST.missing());
     if areas.contains(&Area::Web) {
-        missing.extend(web_libraries());
+        missing.extend(web_libraries().into_iter().chain(tools::MKDOCS.missing()));
     }
     if areas.contains(&Area::Data) {
         missing.extend(tools::SWIFT.missing().into_iter().chain(tools::missing_minio()));
@@ -61,6 +61,10 @@ pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
 pub(crate) fn for_lints() -> Result<()> {
     let missing = debian::missing_for_lints().into_iter().chain([web_libraries(), LINTERS.missing(), DENY.missing()]);
     install_all(missing.flatten().collect())
+}
+
+pub(crate) fn mkdocs() -> Result<tools::PythonTools> {
+    install_all(tools::MKDOCS.missing().into_iter().collect()).map(|()| tools::MKDOCS)
 }
 
 /// The command `setup`.

@@ -14,6 +14,8 @@ pub(crate) const NEXTEST: CargoPlugin = CargoPlugin { name: "nextest", version: 
 pub(crate) const DENY: CargoPlugin = CargoPlugin { name: "deny", version: "0.19.0" };
 
 pub(crate) const LINTERS: PythonTools = PythonTools { name: "linters", packages: &["ruff==0.17.5", "mypy==2.4.1"] };
+pub(super) const MKDOCS: PythonTools =
+    PythonTools { name: "mkdocs", packages: &["mkdocs==1.6.1", "mkdocs-material==9.8.3"] };
 /// The S3 server of the tests.
 pub(super) const SWIFT: PythonTools = PythonTools { name: "swift", packages: &["swift==2.38.3"] };
 /// The Redfish server of the rack.
