@@ -76,6 +76,26 @@ async fn a_controller_commits_nothing_after_a_takeover_not_even_what_it_had_begu
     assert!(store(&new).documents().is_empty().unwrap());
 }
 
+#[test]
+fn connections_that_are_made_during_a_promotion_agree_on_the_timeline() {
+    let primary = Postgres::start();
+    primary.open();
+    let replica = primary.replica(muster_testkit::free_port());
+    let first_timeline = || {
+        wait_for("the promotion", PATIENCE, || {
+            let server = replica.open();
+            server.replica_warning().unwrap().is_none().then(|| server.timeline().unwrap())
+        })
+    };
+    std::thread::scope(|scope| {
+        let clients = [(); 6].map(|()| scope.spawn(first_timeline));
+        replica.promote();
+        for client in clients {
+            assert_eq!(&client.join().unwrap()[..8], "00000002");
+        }
+    });
+}
+
 #[tokio::test]
 async fn an_outage_is_reported_and_ends_by_itself() {
     let mut postgres = Postgres::start();

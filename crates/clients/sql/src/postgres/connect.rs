@@ -183,13 +183,15 @@ async fn authenticate(
 async fn prepare(mut link: Link, settings: &Settings) -> Result<Link, String> {
     let failed = |error| reason(&error);
     link.client.batch_execute(SESSION).await.map_err(failed)?;
-    link.timeline = Timeline::read(&link.client).await.map_err(failed)?;
-    settings.newest.check(link.timeline)?;
 
     let facts = "SELECT current_setting('transaction_read_only') = 'off', pg_is_in_recovery(),
                  CAST(pg_postmaster_start_time() AS text), current_setting('server_encoding')";
     let facts = link.client.query_one(facts, &[]).await.map_err(failed)?;
     (link.is_writable, link.is_replica, link.started) = (facts.get(0), facts.get(1), facts.get(2));
+    // Only now: a replica that is promoted in between would otherwise count as a primary without a timeline.
+    link.timeline = Timeline::read(&link.client).await.map_err(failed)?;
+    settings.newest.check(link.timeline)?;
+
     if link.is_replica || settings.uses_replica.get() == Some(&true) {
         link.client.batch_execute("SET default_transaction_read_only = on").await.map_err(failed)?;
     }

@@ -28,7 +28,7 @@ impl Timeline {
     /// `None` on a replica, and on servers that refuse the functions of the WAL.
     pub(super) async fn read(client: &Client) -> Result<Option<Self>, Error> {
         let optional = |result: Result<Option<String>, Error>| {
-            result.or_else(|error| if error.as_db_error().is_some() { Ok(None) } else { Err(error) })
+            result.or_else(|error| if is_refusal(&error) { Ok(None) } else { Err(error) })
         };
         let (number, system) = tokio::join!(
             value(client, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"),
@@ -41,6 +41,11 @@ impl Timeline {
     pub(super) fn precedes(self, other: Self) -> bool {
         self.system.is_some() && self.system == other.system && self.number < other.number
     }
+}
+
+/// Other errors pass: those of the connection, of resources, and of a shutdown or a cancelled statement.
+fn is_refusal(error: &Error) -> bool {
+    error.code().is_some_and(|code| !["08", "53", "57"].iter().any(|class| code.code().starts_with(class)))
 }
 
 impl NewestTimeline {
