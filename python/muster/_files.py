@@ -24,7 +24,8 @@ def attach(paths: Iterable[tuple[Path, str]], keeps_links: bool = False) -> list
     """Each file or folder under its name in the request. Links inside folders are followed, or kept as by a copy."""
     files, size = [], 0
     try:
-        for path, name, status in (found for top, name in paths for found in _walk(top, name, top.stat(), keeps_links)):
+        entries = (found for top, name in paths for found in _walk(top, name, top.stat(), keeps_links))
+        for path, name, status in entries:
             if not stat.S_ISREG(status.st_mode):
                 target = os.fsencode(os.readlink(path)) if stat.S_ISLNK(status.st_mode) else b""
                 files.append({"path": name, "content": base64.b64encode(target).decode(), "mode": status.st_mode})

@@ -1,11 +1,10 @@
 //! Notices that a shared database has lost commits of the queue, and skips the numbers that they may have used.
 
-use muster_sql::{Connection, Server, promotions_between};
+use muster_sql::{Connection, promotions_between};
 use muster_store::Durability;
 
 use crate::error::Fault;
-use crate::place::QUEUE;
-use crate::rows::{fact, set_fact};
+use crate::facts::{fact, set_fact};
 
 /// The timeline on which the queue was last known to be complete. A loss changes it, until all earlier runs have ended.
 const TIMELINE: &str = "timeline";
@@ -22,9 +21,8 @@ pub(crate) struct Continuity {
 }
 
 /// For the next controller that opens the queue. A running one notices losses itself.
-pub fn note_lost_commits(server: &Server) -> Result<(), muster_queue_port::QueueError> {
-    let connection = server.connection(&QUEUE).map_err(Fault::from)?;
-    Ok(connection.transaction(Durability::PowerFailure, || mark(&connection))?)
+pub fn note_lost_commits(connection: &Connection) -> Result<(), muster_queue_port::QueueError> {
+    Ok(connection.transaction(Durability::PowerFailure, || mark(connection))?)
 }
 
 fn mark(connection: &Connection) -> Result<(), Fault> {

@@ -7,6 +7,7 @@ mod bulk;
 mod continuity;
 mod driver;
 mod error;
+mod facts;
 mod load;
 mod long_poll;
 mod metrics;

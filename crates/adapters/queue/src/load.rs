@@ -5,7 +5,8 @@ use muster_sql::{Connection, Row, params};
 use muster_task::{Attach, DependsOn, TaskId, TaskState, WorkerId};
 
 use crate::error::Fault;
-use crate::rows::{self, Text, fact, natural, set_fact};
+use crate::facts::{fact, set_fact};
+use crate::rows::{self, Text, natural};
 
 /// How many tasks are read at once, so that a million tasks with their specifications are never in memory together.
 const PAGE: i64 = 200;

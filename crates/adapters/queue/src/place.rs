@@ -83,7 +83,7 @@ pub fn move_queue(from: &Connection, to: &Connection, folder: &Path) -> Result<(
             return crate::outputs::upload(&outputs, to);
         }
         // No commit was lost, so workers may continue with their runs.
-        crate::rows::set_fact(to, "boot_id", muster_sys::process::boot_id()?)?;
+        crate::facts::set_fact(to, "boot_id", muster_sys::process::boot_id()?)?;
         crate::outputs::download(from, &outputs)
     };
     Ok(copy()?)

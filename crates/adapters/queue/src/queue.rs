@@ -26,7 +26,6 @@ use crate::place::Place;
 use crate::read::{self, Filter};
 use crate::request::{Answer, Query, Request, Submission, Update};
 use crate::request_handlers::live;
-use crate::rows;
 use crate::schedules::{self, ScheduleEntry};
 
 /// Most requests that wait for the thread; further callers wait until there is room.
@@ -80,7 +79,7 @@ impl TaskQueue {
             .name("muster-queue".to_owned())
             .spawn(move || runtime.block_on(driver.run(waiting)))
             .map_err(Fault::from)?;
-        let secret = rows::fact(&reader, "secret")?.unwrap_or_default();
+        let secret = crate::facts::fact(&reader, "secret")?.unwrap_or_default();
         let reader = Arc::new(Mutex::new(reader));
         let (requests, thread, submitted) = (Some(requests), Some(thread), watch::Sender::new(()));
         let shared = Shared { requests, thread, reader, outputs, figures, secret, submitted };

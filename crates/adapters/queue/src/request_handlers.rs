@@ -83,7 +83,7 @@ impl Driver {
             self.write_changes(now)?;
         }
         if let Some(last) = self.queue.last_task() {
-            rows::set_fact(&self.connection, "last_task", integer(last.0))?;
+            crate::facts::set_fact(&self.connection, "last_task", integer(last.0))?;
         }
         let ids: TaskSet = ids.into_iter().collect();
         if let Some(key) = &batch.key {

@@ -1,10 +1,11 @@
 //! Stores the changes that the queue's core reports, in the current transaction.
 
 use muster_queue::{Accepted, Change};
-use muster_sql::{Connection, FromValue, ToParameter, params};
+use muster_sql::{Connection, params};
 use muster_task::{Attach, Ended, Items, Output, TaskId, TaskSet, TaskSpec, TaskState, WorkerId};
 
 use crate::error::Fault;
+use crate::facts::set_fact;
 use crate::request::Key;
 
 /// How long results are kept by default.
@@ -155,17 +156,6 @@ pub(crate) fn insert_worker(
     let sql = "INSERT INTO worker (id, attach, patience_ms) VALUES (?1, ?2, ?3)";
     connection.execute(sql, params![id.0, serde_json::to_string(attach)?, silence_max_ms])?;
     set_fact(connection, "last_worker", integer(id.0))
-}
-
-pub(crate) fn set_fact(connection: &Connection, name: &str, value: impl ToParameter) -> Result<(), Fault> {
-    let sql = "INSERT INTO fact (name, value) VALUES (?1, ?2)
-               ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE fact.value IS DISTINCT FROM excluded.value";
-    Ok(connection.execute(sql, params![name, value])?)
-}
-
-pub(crate) fn fact<T: FromValue>(connection: &Connection, name: &str) -> Result<Option<T>, Fault> {
-    let row = connection.first("SELECT value FROM fact WHERE name = ?1", params![name])?;
-    Ok(row.map(|row| row.get(0)).transpose()?)
 }
 
 pub(crate) fn remember_request(connection: &Connection, key: &Key, tasks: &TaskSet, now_ms: i64) -> Result<(), Fault> {

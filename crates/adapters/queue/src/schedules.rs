@@ -10,9 +10,10 @@ use muster_types::Timestamp;
 
 use crate::driver::Driver;
 use crate::error::Fault;
+use crate::facts::{fact, set_fact};
 use crate::place::{Place, QUEUE, QUEUE_FILE};
 use crate::request::Submission;
-use crate::rows::{fact, integer, natural, set_fact, state};
+use crate::rows::{integer, natural, state};
 
 const SCHEDULES_MAX: usize = 10_000;
 /// The system clock can be set, so it is checked at least this often.

@@ -2,17 +2,10 @@
 
 use muster_types::ClusterName;
 
-use super::cloud::apply::{CloudCall, CloudOrder, failed, within};
-use super::firewall::apply::FirewallOrder;
+use super::cloud::apply::{failed, within};
+use super::orders::Closings;
 use crate::planning::prepared::Prepared;
 use crate::{Engine, EngineError};
-
-/// Planned removals of rules. If they are dropped, the next plan has them again.
-#[derive(Default)]
-pub struct Closings {
-    pub(super) of_hosts: Vec<FirewallOrder>,
-    pub(super) of_clouds: Vec<CloudOrder>,
-}
 
 impl Prepared {
     /// Takes the removals of rules out of a run in which nodes enter or leave a VPN.
@@ -36,11 +29,9 @@ impl Closings {
     pub async fn apply(self, engine: &Engine, cluster: &ClusterName) -> Result<(), EngineError> {
         let (config, hold) = (&engine.config, engine.hold(cluster).await?);
         let limit = config.limits.provider_call;
-        for CloudOrder { provider, call } in &self.of_clouds {
+        for (provider, group, rule) in &self.of_clouds {
             let selected = config.providers.named(provider)?;
-            if let (CloudCall::RemoveRule { group, rule }, Some(cloud)) =
-                (call, selected.capabilities().cloud_resources)
-            {
+            if let Some(cloud) = selected.capabilities().cloud_resources {
                 hold.check()?;
                 within(limit, cloud.remove_rule(group, rule))
                     .await
@@ -51,7 +42,7 @@ impl Closings {
         let Some(hosts) = config.providers.existing_hosts() else { return Ok(()) };
         hold.check()?;
         let removals =
-            self.of_hosts.iter().map(|order| within(limit, hosts.remove_firewall_rules(&order.host, &order.rules)));
+            self.of_hosts.iter().map(|(host, rules)| within(limit, hosts.remove_firewall_rules(host, rules)));
         let removed: Result<(), _> = futures_util::future::join_all(removals).await.into_iter().collect();
         removed.map_err(failed("ssh", "remove a firewall rule"))
     }

@@ -5,7 +5,7 @@
 mod access;
 mod boot;
 mod checks;
-pub(crate) mod closings;
+mod closings;
 mod cloud;
 pub(crate) mod configuration;
 mod data;

@@ -1,11 +1,14 @@
 //! Defines the points of a run at which the orders for resources are carried out.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
+use muster_doc::Tree;
 use muster_plan::Plan;
+use muster_provider::{FirewallRule, HostRule};
 use muster_types::NodeName;
 use tokio_util::sync::CancellationToken;
 
-use super::closings::Closings;
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::facts::Reports;
@@ -20,6 +23,14 @@ pub(crate) trait Orders: Send + Sync {
 
     /// Hands over the orders that remove firewall rules.
     fn move_closings(&mut self, _: &mut Closings) {}
+}
+
+/// Planned removals of firewall rules. If they are dropped, the next plan has them again.
+#[derive(Default)]
+pub struct Closings {
+    pub(super) of_hosts: Vec<(Tree, BTreeSet<HostRule>)>,
+    /// Each with its provider and its security group.
+    pub(super) of_clouds: Vec<(String, String, FirewallRule)>,
 }
 
 /// An interrupted round ends before `AfterNodes`.

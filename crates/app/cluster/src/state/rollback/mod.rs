@@ -140,7 +140,8 @@ pub async fn check(store: &dyn Store, context: &Context) -> Result<(), Failure> 
         );
     } else if has_lost {
         if is_behind {
-            muster_queue_sql::note_lost_commits(&server).map_err(anyhow::Error::from)?;
+            let queue = server.connection(&muster_queue_sql::QUEUE).map_err(StoreError::from)?;
+            muster_queue_sql::note_lost_commits(&queue).map_err(anyhow::Error::from)?;
         }
         let skipped = GENERATIONS_SKIPPED
             .saturating_mul(muster_sql::promotions_between(recorded.as_deref().unwrap_or_default(), &timeline));

@@ -8,19 +8,18 @@ use muster_provider::{Abandoned, EditedSettings, FirewallRule, ProviderError, Ta
 use muster_types::{MachineId, NodeName};
 
 use crate::EngineError;
-use crate::resources::closings::Closings;
-use crate::resources::orders::{Execution, Orders, Stage};
+use crate::resources::orders::{Closings, Execution, Orders, Stage};
 use crate::run::RunContext;
 
 /// The remains of lost machines must not hold up a command when a service of the cloud is slow.
-pub(in crate::resources) const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(in crate::resources) struct CloudOrder {
-    pub(in crate::resources) provider: String,
-    pub(in crate::resources) call: CloudCall,
+pub(super) struct CloudOrder {
+    pub(super) provider: String,
+    pub(super) call: CloudCall,
 }
 
-pub(in crate::resources) enum CloudCall {
+pub(super) enum CloudCall {
     AddRule {
         group: String,
         rule: FirewallRule,
@@ -44,7 +43,7 @@ pub(in crate::resources) enum CloudCall {
 }
 
 impl CloudOrder {
-    pub(in crate::resources) fn closes_access(&self) -> bool {
+    pub(super) fn closes_access(&self) -> bool {
         matches!(self.call, CloudCall::RemoveRule { .. })
     }
 }
@@ -52,7 +51,11 @@ impl CloudOrder {
 #[async_trait]
 impl Orders for Vec<CloudOrder> {
     fn move_closings(&mut self, closings: &mut Closings) {
-        closings.of_clouds.extend(self.extract_if(.., |order| order.closes_access()));
+        for CloudOrder { provider, call } in self.extract_if(.., |order| order.closes_access()) {
+            if let CloudCall::RemoveRule { group, rule } = call {
+                closings.of_clouds.push((provider, group, rule));
+            }
+        }
     }
 
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {

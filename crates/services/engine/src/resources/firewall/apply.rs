@@ -10,22 +10,21 @@ use muster_types::NodeName;
 
 use super::observe::LATE;
 use crate::EngineError;
-use crate::resources::closings::Closings;
-use crate::resources::orders::{Execution, Orders, Stage};
+use crate::resources::orders::{Closings, Execution, Orders, Stage};
 use crate::run::RunContext;
 
 /// Rules to add to the firewall of a host, or to remove from it.
-pub(in crate::resources) struct FirewallOrder {
-    pub(in crate::resources) node: NodeName,
-    pub(in crate::resources) host: Tree,
-    pub(in crate::resources) rules: BTreeSet<HostRule>,
-    pub(in crate::resources) removes: bool,
+pub(super) struct FirewallOrder {
+    pub(super) node: NodeName,
+    pub(super) host: Tree,
+    pub(super) rules: BTreeSet<HostRule>,
+    pub(super) removes: bool,
 }
 
 #[async_trait]
 impl Orders for Vec<FirewallOrder> {
     fn move_closings(&mut self, closings: &mut Closings) {
-        closings.of_hosts.extend(self.extract_if(.., |order| order.removes));
+        closings.of_hosts.extend(self.extract_if(.., |order| order.removes).map(|order| (order.host, order.rules)));
     }
 
     /// Changes all hosts at once. One that fails is reported, and the next plan has its rules again.

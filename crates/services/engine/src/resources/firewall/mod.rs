@@ -1,6 +1,6 @@
 //! Plans, changes and observes the cluster's rules in the firewalls of existing hosts.
 
-pub(super) mod apply;
+mod apply;
 mod conditions;
 mod observe;
 mod plan;
