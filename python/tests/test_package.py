@@ -191,6 +191,10 @@ def test_a_cluster_is_operated(is_remote, request, monkeypatch):
         assert cluster.change_nodes("reboot", "web-2").nodes[0].phase == "ready"
         assert cluster.scale(web=1, yes=True).removed == ("web-2",)
         assert [service.state for service in cluster.add_service("pause", ["sleep", "1000"])] == ["running"]
+        if is_remote:
+            token = command("operator", "add", "reader", "--role", "read").strip()
+            with muster.connect(**{**settings, "token": token}) as reader:
+                assert [service.name for service in reader.cluster(cluster.name).services()] == ["pause"]
         assert cluster.change_service("rm", "pause") == cluster.services() == []
         assert cluster.volumes() == []
         cluster.stop()

@@ -41,6 +41,7 @@ fn the_readme_of_sirikata_cluster_works() {
     run("ec2 nodes boot mycluster");
     assert_eq!(user.instance("node-1").request.get("SecurityGroupId.1"), group.id);
     assert_eq!(run("ec2 node ssh mycluster 1 --pem=key.pem 'id -un; ls ~/sirikata/bin'").stdout, "ubuntu\nspace\n");
+    assert_eq!(run("ec2 node ssh mycluster 1 <<<'id -un'").stdout, "ubuntu\n");
     assert_says(&run("ec2 fix corosync mycluster --pem=key.pem"), "not needed");
     run("ec2 sync sirikata installed/sirikata.tar.bz2 --notify-puppets=mycluster");
     run("ec2 sync files mycluster all local:installed/bin/space remote:copy");

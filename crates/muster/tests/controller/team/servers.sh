@@ -37,6 +37,14 @@ refused 'TLS 1.3' with ssl_min_protocol_version=TLSv1.3
 refused certificate with sslmode=verify-ca sslrootcert=other.crt
 refused certificate with sslmode=verify-full sslrootcert=root.crt host=other.invalid
 refused binding with sslmode=disable channel_binding=require
+for name in IP:192.0.2.1 DNS:other.invalid; do
+    openssl req -x509 -key "$data/server.key" -subj /CN=localhost -CA root.crt -CAkey root.key -out "$data/server.crt" \
+        -addext basicConstraints=CA:FALSE -addext subjectAltName=$name
+    reload
+    # The common name counts unless there is an alternative one of its type.
+    [[ $name == IP:* ]] && code=0 || code=69
+    exits "$code" with sslmode=verify-full sslrootcert=root.crt
+done
 sed -i 's/^host /hostnossl /' "$data/pg_hba.conf"
 reload
 with sslmode=prefer
