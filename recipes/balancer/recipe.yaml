@@ -19,6 +19,7 @@ data:
           echo "the proxies in $file"
         fi
       done
+check: { source: check.sh }
 packages: [haproxy, dnsmasq-base]
 ports: ["{{ vars.dns_port }}"]
 without_login: [{ port: "{{ vars.dns_port }}", what: the addresses of services }]
@@ -39,5 +40,6 @@ test:
   edits:
     - vars: { dns_port: 5353 }
       verify: { on: front-1, command: "ss -Hlnu sport = :5353 | grep ." }
+    - { vars: { dns_port: 7374 }, refused: another program listens }
   foreign_write: { on: front-1, command: "{ echo listen shop; echo bind :8080; } >> /etc/haproxy/haproxy.cfg" }
   foreign_verify: { on: front-1, command: "! test -e /etc/systemd/system/haproxy.service.d/services.conf" }

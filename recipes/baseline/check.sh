@@ -152,7 +152,7 @@ check_sshd() {
     before=$(limits_by_address /etc/ssh/sshd_config)
     after=$(limits_by_address "$work/config")
     [ "$before" = "$after" ] || echo "$loss: the limits by address change from ${before:-none} to ${after:-none}"
-    # If passwords end altogether, losses.sh.j2 names those who need them.
+    # If passwords end altogether, losses.sh names those who need them.
     if accepts_passwords "$work/config"; then
         report "$loss: no more log-in" password "$work/old" "$work/new"
         accepts_passwords /etc/ssh/sshd_config || echo "$gain: sshd accepts passwords"

@@ -93,7 +93,7 @@ on_remove: rm -rf /var/lib/muster/access
 access:
   program: /usr/local/sbin/muster-baseline
   files: [/etc/muster/baseline/firewall.nft, /etc/muster/baseline/sshd.conf]
-  find: losses.sh.j2
+  find: losses.sh
 units:
   muster-baseline:
 reload:

@@ -34,6 +34,7 @@ roles:
         find: |
           sed -n '\|^dir /var/lib/redis/*$|d; s/^dir /the folder of Redis, /p' /etc/redis/redis.conf 2>/dev/null || true
           redis-cli info keyspace 2>/dev/null | sed -n 's/^\(db[0-9]*\):.*/the database \1 of Redis/p; s/^NOAUTH.*/a Redis with a password/p'
+    check: { source: check.sh }
     starts: [epmd.socket, epmd, rabbitmq-server, redis-server]
     packages: [rabbitmq-server, redis-server]
     ports: ["{{ vars.port }}"]
@@ -89,6 +90,7 @@ test:
   edits:
     - vars: { port: 8081, retries: 2 }
       verify: { on: master-1, command: curl -fsS localhost:8081/metrics }
+    - { vars: { port: 6379 }, refused: another program listens }
   removed: { on: master-1, command: grep -rq task_ /var/lib/redis }
   ignore: [apparmor.service, logrotate.timer, /etc/rabbitmq/definitions.json, /etc/rabbitmq/rabbitmq.conf, /etc/redis/redis.conf]
   foreign_write: { on: master-1, command: "redis-cli set visits 7" }

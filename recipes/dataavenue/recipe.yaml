@@ -27,6 +27,7 @@ roles:
     description: an independent server of S3 and Swift on port 80, with one copy of its data in /srv/objects
     data:
       objects: { paths: [/srv/objects, /etc/swift/object.ring.gz] }
+    check: { source: check.sh }
     starts: [memcached]
     packages: [python3-swift, memcached]
     ports: [80]

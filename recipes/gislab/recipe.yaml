@@ -29,6 +29,7 @@ files:
 cloud_init:
   # Without systemd, nothing else starts the agent after a reboot.
   bootcmd: ["test ! -x /etc/gislab/bin/gislab-agent || /etc/gislab/bin/gislab-agent boot"]
+check: { source: check.sh }
 starts: [serf-agent]
 on_remove: { source: remove.sh }
 reload:
@@ -85,5 +86,6 @@ test:
     - vars: { port: 7947, handlers: [{ on: "query:word", run: echo answered }] }
       verify: { on: server-1, command: /etc/gislab/bin/serf query word | grep answered }
       undone: { on: server-1, command: "! /etc/gislab/bin/serf query word | grep answered" }
+    - { vars: { port: 7374 }, refused: another program listens }
   foreign_write: { on: server-1, command: "mkdir -p /etc/haproxy; echo listen shop > /etc/haproxy/haproxy.cfg" }
   foreign_verify: { on: server-1, command: "grep -x 'listen shop' /etc/haproxy/haproxy.cfg" }

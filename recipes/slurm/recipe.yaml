@@ -355,7 +355,7 @@ features:
   modules:
     when: modules
     packages: "{{ system.modules }}"
-    files: { /etc/profile.d/slurm-modules.sh: { template: conf/modules.sh.j2 } }
+    files: { /etc/profile.d/slurm-modules.sh: { template: conf/modules.sh } }
 
   ldap:
     when: ldap

@@ -97,13 +97,20 @@ pub(crate) fn open_intents(connection: &Connection, cluster: &ClusterName) -> Re
     texts(connection, "SELECT record FROM intent WHERE cluster = ?1 ORDER BY number", params![cluster.as_str()])
 }
 
+const EVENT_BLOCK: i64 = 1 << 32;
+
 pub(crate) fn append_events(connection: &Connection, cluster: &ClusterName, events: &[Event]) -> Result<(), Fault> {
     let sql = "SELECT coalesce(max(number), 0) FROM event WHERE cluster = ?1";
     let mut newest: i64 = connection.one(sql, params![cluster.as_str()])?.get(0)?;
+    // Lost commits may have used the next numbers, so each promotion begins a new block.
+    newest = newest.max(i64::from(connection.promotions()?).saturating_mul(EVENT_BLOCK));
     for event in events {
         newest += 1;
         let sql = "INSERT INTO event (cluster, number, event) VALUES (?1, ?2, ?3)";
         connection.execute(sql, params![cluster.as_str(), newest, serde_json::to_string(event)?])?;
+    }
+    if newest % EVENT_BLOCK < integer(EVENTS_KEPT)? {
+        return Ok(());
     }
     let sql = "DELETE FROM event WHERE cluster = ?1 AND number <= ?2";
     Ok(connection.execute(sql, params![cluster.as_str(), newest - integer(EVENTS_KEPT)?])?)

@@ -1,4 +1,4 @@
-//! Follows the events of a cluster. A database that has lost commits uses their numbers again, so the time is compared too.
+//! Follows the events of a cluster. A database that has returned to a snapshot uses their numbers again, so the time is compared too.
 
 use muster_api::Event;
 use muster_store::{Store, StoreError};

@@ -60,6 +60,14 @@ impl Connection {
         }
     }
 
+    /// How often a replica has become the primary, as far as the server tells. Costs no request.
+    pub fn promotions(&self) -> Result<u32, Error> {
+        match &self.0 {
+            Backend::Sqlite { .. } => Ok(0),
+            Backend::Postgres(client) => client.promotions(),
+        }
+    }
+
     /// Differs between two transactions if they were not run by the same start of one server. Costs no request.
     pub fn server_start(&self) -> Result<String, Error> {
         match &self.0 {

@@ -71,6 +71,15 @@ fails 64 'name constraints' muster ca issue below --host web-1 --out refused
 leaf www.lab.example below -addext extendedKeyUsage=clientAuth
 fails 1 'for servers' muster ca verify below www.lab.example.pem --host www.lab.example
 
+printf '%s\n' '[limited]' basicConstraints=CA:TRUE 'nameConstraints=critical,permitted;dirName:lab' '[lab]' O=Lab >limited.cnf
+new limited "$P256 -config limited.cnf -extensions limited"
+list limited
+muster ca import limited --cert limited.pem --key limited.key --crl limited.crl
+for verdict in valid/O=Lab valid/O=LAB invalid/O=Laboratory invalid/C=DE/O=Lab; do
+    leaf member limited -subj "/${verdict#*/}/CN=eva"
+    both_say "${verdict%%/*}" limited member.pem
+done
+
 # An older certificate does not replace the current one.
 openssl req -new -key below.key -subj /CN=below -addext basicConstraints=CA:TRUE |
     openssl x509 -req -copy_extensions copy -CA root.pem -CAkey root.key -days -1 -out expired.pem

@@ -26,11 +26,16 @@ muster serve --jsonl --listen 127.0.0.1:0 >serving &
 trap 'kill $!' EXIT
 until [ -s serving ]; do kill -0 $!; sleep 0.1; done
 python3 -B - <<'END'
-import json, muster
+import json, muster, ssl
 
 serving, operator = json.loads(open("serving").readline()), json.load(open("eva.json"))
 client = muster.connect(server="https://" + serving["address"], fingerprint=operator["fingerprint"], token=operator["token"])
 assert len(client.clusters()) == 1
+
+# A client that was started before the renewal still trusts the certificate that has ended.
+connection = muster._connection.TlsConnection([("127.0.0.1", int(serving["address"].split(":")[1]))], operator["fingerprint"], operator["token"], None)
+connection._tls = earlier = ssl.create_default_context(cadata=connection._fetch_ca())
+assert connection.get("clusters") and connection._tls is not earlier
 END
 muster status
 muster down --yes

@@ -96,6 +96,7 @@ impl<'a> Team<'a> {
             )
         };
         self.eventually(&ask("health", "^503"));
+        self.eventually(&format!("! {}", ask("health", "200")));
         self.eventually(&ask("metrics", "muster_health.*database.*failed"));
         assert!(self.user.muster("status").success().stderr.contains("read-only replica"));
         self.user.muster("exec web-1 -- true").success();
@@ -185,6 +186,33 @@ fn promotions_cost_no_machine_and_mix_up_no_task() {
         running.wait().success();
         fs_err::remove_dir_all(sandbox.state()).unwrap();
     }
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
+#[test]
+#[ignore = "soak controllers"]
+fn a_command_that_a_switchover_has_stopped_continues_when_it_is_repeated() {
+    let (user, mut primary, port) = (User::with_image(), Postgres::start(), free_port());
+    primary.admit(&user.sandbox);
+    let command = "echo once >>/srv/runs; until [ -e /srv/go ]; do sleep 0.2; done";
+    let url = format!("postgres://muster@127.0.0.1:{},127.0.0.1:{port}/muster", primary.port());
+    user.file(&format!("groups: {{ web: {{ cloud_init: {{ runcmd: ['{command}'] }} }} }}"));
+    user.muster(&format!("state move {url} --key-file store.key")).success();
+    let (replica, up) = (primary.replica(port), user.sandbox.start(&["up"]));
+    wait_for("the command", PATIENCE, || (user.muster("exec web-1 -- cat /srv/runs").code == 0).then_some(()));
+    let machine = user.instance("web-1").id;
+
+    primary.shut_down();
+    replica.promote();
+    user.muster("status");
+    let stopped = up.wait();
+    assert!(stopped.code != 0 && stopped.stderr.contains("again"), "{stopped}");
+
+    user.muster("exec web-1 -- touch /srv/go").success();
+    user.muster("up --yes").success();
+    assert_eq!(user.muster("exec web-1 -- cat /srv/runs").success().stdout, "once\n");
+    assert_eq!(user.cloud.model().instances().map(|found| found.id.clone()).collect::<Vec<_>>(), [machine]);
     user.muster("down --yes").success();
     user.assert_nothing_left();
 }

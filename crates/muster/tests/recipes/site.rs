@@ -175,3 +175,15 @@ fn volume_of_galaxy_keeps_its_datasets_when_the_database_is_lost() {
     let qemu = Qemu::unpacked();
     run_script(&new_sandbox().with_variable("PATH", qemu.path()), "volume");
 }
+
+#[test]
+#[ignore = "soak site"]
+fn galaxy_starts_again_with_its_restored_database() {
+    run_script(&new_sandbox(), "restore");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn the_plan_names_work_that_a_new_password_ends() {
+    run_script(&new_sandbox(), "restarts");
+}

@@ -114,3 +114,20 @@ async fn an_outage_is_reported_and_ends_by_itself() {
     assert_eq!(after, before);
     assert_eq!(store.events(&demo(), 9).await.unwrap(), [event(1)]);
 }
+
+#[tokio::test]
+async fn the_number_of_a_lost_event_does_not_recur() {
+    let primary = Postgres::start();
+    let old = store(&primary.open());
+    old.append_events(&demo(), &[event(1)]).await.unwrap();
+    let replica = primary.replica(muster_testkit::free_port());
+    replica.fall_behind();
+    old.append_events(&demo(), &[event(2)]).await.unwrap();
+    let (_, lost) = old.events_after(&demo(), 0, 1).await.unwrap().remove(0);
+    replica.promote();
+
+    let new = store(&replica.open());
+    new.append_events(&demo(), &[event(3)]).await.unwrap();
+    assert_eq!(new.events_after(&demo(), lost, 9).await.unwrap()[0].0, event(3));
+    assert_eq!(new.events(&demo(), 9).await.unwrap(), [event(1), event(3)]);
+}

@@ -77,6 +77,10 @@ impl Client {
         })
     }
 
+    pub(crate) fn promotions(&self) -> Result<u32, Error> {
+        Ok(self.origin()?.0.map_or(0, |timeline| timeline.number.saturating_sub(1)))
+    }
+
     pub(crate) fn server_start(&self) -> Result<String, Error> {
         Ok(self.origin()?.1)
     }

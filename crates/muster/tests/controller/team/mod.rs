@@ -37,3 +37,9 @@ fn a_database_is_used_where_psql_can_use_it() {
 fn another_controller_manages_a_cluster_or_says_that_it_cannot() {
     run_with_database("elsewhere");
 }
+
+#[test]
+fn health_warns_when_no_agent_of_a_cluster_answers() {
+    require_nodes();
+    run(&new_sandbox(), "", "silent");
+}

@@ -53,10 +53,12 @@ refused pg_hba with sslmode=require
 {
     printf '%s\n' '[pgbouncer]' listen_addr=127.0.0.1 "listen_port=$free_port" unix_socket_dir= auth_type=any pidfile=pooler.pid '[databases]'
     for mode in session transaction statement; do echo "$mode = host=${data%/*} port=$port user=muster dbname=muster pool_mode=$mode"; done
+    echo "full = host=${data%/*} port=$port user=muster dbname=muster pool_size=1"
 } >pooler.ini
 tool timeout 120 unshare --user --map-user=65534 pgbouncer pooler.ini >pooler.log 2>&1 &
 eventually demo with "port=$free_port" dbname=session
 for mode in transaction statement; do refused PgBouncer with "port=$free_port" dbname=$mode; done
+refused 'it is full' with "port=$free_port" dbname=full connect_timeout=2
 expect public tool psql -XAt -h 127.0.0.1 -p "$free_port" -U muster -c 'SHOW search_path' transaction
 kill "$(cat pooler.pid)"
 muster down --yes

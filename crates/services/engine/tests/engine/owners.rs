@@ -106,3 +106,13 @@ async fn idle_is_what_no_node_had_work_for_and_a_silent_node_may_have_some() {
     world.cloud.crash(&machine.id, muster_provider::MachineState::Stopped, "put aside");
     assert_eq!(over(&world).await, None, "what is stopped was put aside");
 }
+
+#[tokio::test]
+async fn a_missing_machine_may_be_a_change_that_the_state_has_lost() {
+    let world = World::new();
+    world.up(&web(2)).await;
+    let process = world.process();
+    assert!(process.engine.matches_state(&web(2).cluster).await.unwrap());
+    world.cloud.vanish(&world.cloud.machines()[0].id);
+    assert!(!process.engine.matches_state(&web(2).cluster).await.unwrap());
+}

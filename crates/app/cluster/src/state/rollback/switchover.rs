@@ -104,19 +104,28 @@ pub async fn resume(
     is_unchanged: impl Future<Output = Result<bool, Failure>>,
     context: &Context,
 ) -> Result<(), Failure> {
-    let pki = context.pki(cluster);
-    let Some(Promotion { timeline, verdict: Verdict::HeartbeatKept, backlog }) = pki.json(NAME)? else { return Ok(()) };
-    let verdict = if is_unchanged.await? { Verdict::Lossless } else { Verdict::Lossy };
-    if advance(&pki, &timeline, Verdict::HeartbeatKept, verdict)? && verdict == Verdict::Lossless {
-        backlog::unmark(&pki, &backlog)?;
-        outdated::clear(&pki)?;
-        // Another machine may just have found a loss, and relied on the mark.
-        if pki.json::<Promotion>(NAME)?.is_some_and(|last| last.verdict != Verdict::Lossless) {
-            return outdated::set(&pki, Some(outdated::Outdated::Possibly));
-        }
+    if decide(&context.pki(cluster), is_unchanged).await? {
         context.reporter.notice(&format!("{cluster}: the database has lost nothing, so repairs and scaling continue"));
     }
     Ok(())
+}
+
+/// Returns whether it has cleared the mark.
+async fn decide(pki: &Documents, is_unchanged: impl Future<Output = Result<bool, Failure>>) -> Result<bool, Failure> {
+    let Some(Promotion { timeline, verdict: Verdict::HeartbeatKept, backlog }) = pki.json(NAME)? else {
+        return Ok(false);
+    };
+    let verdict = if is_unchanged.await? { Verdict::Lossless } else { Verdict::Lossy };
+    if advance(pki, &timeline, Verdict::HeartbeatKept, verdict)? && verdict == Verdict::Lossless {
+        backlog::unmark(pki, &backlog)?;
+        outdated::clear(pki)?;
+        // Another machine may just have found a loss, and relied on the mark.
+        if pki.json::<Promotion>(NAME)?.is_some_and(|last| last.verdict != Verdict::Lossless) {
+            return outdated::set(pki, Some(outdated::Outdated::Possibly)).map(|()| false);
+        }
+        return Ok(true);
+    }
+    Ok(false)
 }
 
 fn advance(pki: &Documents, timeline: &str, from: Verdict, to: Verdict) -> Result<bool, Failure> {
@@ -141,6 +150,29 @@ mod tests {
             assert!(advance(&pki, "2", Verdict::Unknown, verdict).unwrap());
             refute(&pki, "2").unwrap();
             assert_eq!(outdated::is_set(&pki).unwrap(), is_outdated);
+        }
+    }
+
+    #[tokio::test]
+    async fn approvals_for_late_nodes_return_only_if_nothing_was_lost() {
+        let approval = serde_json::json!({
+            "node": "web-1", "file": "", "is_last": true, "needs": [], "may_lock_out": false, "risks": []
+        });
+        let missed = serde_json::json!({ "web-1": {
+            "machine": "m", "possible": [], "document": "", "hash": "", "approval": approval, "attempts": 0,
+            "is_revoked": false, "was_silent": true, "has_ended": true, "is_restored": false
+        } });
+        for is_unchanged in [true, false] {
+            let pki = Documents::in_memory();
+            let is_approved = || backlog::read_all(&pki).unwrap().values().any(|it| it.approval.is_some());
+            pki.put_json("backlog", &missed).unwrap();
+            note(&pki, "2", false).unwrap();
+            outdated::set(&pki, Some(outdated::Outdated::Possibly)).unwrap();
+            assert!(!is_approved());
+
+            advance(&pki, "2", Verdict::Unknown, Verdict::HeartbeatKept).unwrap();
+            decide(&pki, std::future::ready(Ok(is_unchanged))).await.unwrap();
+            assert_eq!((is_approved(), outdated::is_set(&pki).unwrap()), (is_unchanged, !is_unchanged));
         }
     }
 

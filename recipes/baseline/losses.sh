@@ -1,11 +1,16 @@
-{% set ports = group.listening %}
-{% if vars.firewall %}
-{% set with_sources = let.own_sources | selectattr("from") | map(attribute="port") | list %}
-open=" {{ (let.public_ports + [ports.agent] + ports.tcp + ports.udp + ([319, 320] if vars.ptp else [])) | join(" ") }} 68 546 "
-open="$open$(sshd -T 2>/dev/null | sed -n 's/^port //p' | tr '\n' ' ')"
-limited=' {{ (with_sources + (let.public_ports if vars.ports_from else [])) | join(" ") }} '
+#!/bin/sh
+# Lists who would lose access. Only the values at the top are filled in from the cluster file.
+has_firewall='{{ "yes" if vars.firewall }}'
+open=' {{ let.public_ports | join(" ") }} {{ "319 320" if vars.ptp }} 68 546 '
+own='{{ ([group.listening.agent] + group.listening.tcp + group.listening.udp) | join(" ") }}'
+limited=' {{ let.own_sources | selectattr("from") | map(attribute="port") | join(" ") }} {{ let.public_ports | join(" ") if vars.ports_from }} '
+hardens_sshd='{{ "yes" if vars.harden_sshd }}'
+enabled=' {{ vars.sshd | items | selectattr(1, "in", [true, "yes"]) | map("first") | map("lower") | join(" ") }} '
+with_keys=' {{ vars.admins | selectattr("ssh_authorized_keys") | map(attribute="name") | join(" ") }} '
+
 # check.sh compares the rules of a node that has a firewall already.
-if [ ! -s /var/lib/muster/access/firewall.nft ]; then
+if [ -n "$has_firewall" ] && [ ! -s /var/lib/muster/access/firewall.nft ]; then
+  open="$open$own $(sshd -T 2>/dev/null | sed -n 's/^port //p' | tr '\n' ' ')"
   listening=$(ss -Hlntup)
   echo "$listening" | awk -v open="$open" -v limited="$limited" '
     !NF || $5 ~ /^(127\.|\[::1\]|\[::ffff:127\.)|%lo:/ { next }
@@ -18,9 +23,9 @@ if [ ! -s /var/lib/muster/access/firewall.nft ]; then
   ss -Hanwp | awk '{ sub(/.*:/, "", $4); split($6, process, "\"") }
     $4 !~ /^(1|2|6|17|58|255)$/ { print process[2] " (IP protocol " $4 ")" }' | sort -u
 fi
-{% endif %}
-{% set kept = vars.sshd | items | selectattr(1, "in", [true, "yes"]) | map("first") | map("lower") | list %}
-{% if vars.harden_sshd and "passwordauthentication" not in kept %}
+
+[ -n "$hardens_sshd" ] || exit 0
+case $enabled in *' passwordauthentication '*) exit 0 ;; esac
 command -v sshd >/dev/null || exit 0
 config=$(cat /etc/ssh/sshd_config /etc/ssh/sshd_config.d/*.conf 2>/dev/null || true)
 # Without /run/sshd, it cannot tell, and its default is to accept passwords.
@@ -29,7 +34,8 @@ asks() { grep -qE '^(password|kbdinteractive)authentication yes'; }
 settings=$(settings_of nobody) accounts=
 has_blocks=$(echo "$config" | grep -i '^[[:space:]]*Match ' || true)
 [ -n "$has_blocks" ] || echo "$settings" | asks || exit 0
-for name in $(awk -F : '$7 !~ /\/(nologin|false|sync)$/ { print $1 }' /etc/passwd); do
+names=$(awk -F : '$7 !~ /\/(nologin|false|sync)$/ { print $1 }' /etc/passwd)
+for name in $names; do
   if [ -n "$has_blocks" ]; then
     settings=$(settings_of "$name")
     # A block may keep them on.
@@ -42,7 +48,7 @@ for name in $(awk -F : '$7 !~ /\/(nologin|false|sync)$/ { print $1 }' /etc/passw
     continue
   fi
   awk -F : -v name="$name" '$1 == name && $2 ~ /^[^!*]/ { found = 1 } END { exit !found }' /etc/shadow || continue
-  case " {{ vars.admins | selectattr("ssh_authorized_keys") | map(attribute="name") | join(" ") }} " in *" $name "*) continue ;; esac
+  case $with_keys in *" $name "*) continue ;; esac
   [ "$name" != root ] || echo "$settings" | grep -qx 'permitrootlogin yes' || continue
   home=$(getent passwd "$name" | cut -d : -f 6)
   patterns=$(echo "$settings" | sed -n 's/^authorizedkeysfile //p')
@@ -54,4 +60,3 @@ for name in $(awk -F : '$7 !~ /\/(nologin|false|sync)$/ { print $1 }' /etc/passw
 done
 [ -z "$accounts" ] || echo "accounts that need a password (${accounts# })"
 sed -En 's/^passwd:.*\b(ldap|nis|sss|winbind)\b.*/accounts of \1 without a key/p' /etc/nsswitch.conf
-{% endif %}

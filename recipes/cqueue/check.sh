@@ -1,0 +1,13 @@
+#!/bin/sh
+# Refuses a port that another program has, and says if a change makes running tasks start again.
+port=$(cat "$MUSTER_NEW/vars/port")
+own=$(systemctl show --property MainPID --value cqueue-frontend 2>/dev/null || true)
+if ss -Hlntp "sport = :$port" | grep -qv "pid=$own,"; then
+  echo "refuse: another program listens on port $port; stop it, or choose another \`port\`"
+fi
+
+[ "$MUSTER_REASON" = change ] && grep -q '^/etc/rabbitmq/' "$MUSTER_CHANGED" && systemctl is-active --quiet rabbitmq-server || exit 0
+running=$(rabbitmqctl list_queues --silent messages_unacknowledged)
+if echo "$running" | grep -q '^[1-9]'; then
+  echo "interrupts_work: RabbitMQ restarts, so the running tasks are run again"
+fi

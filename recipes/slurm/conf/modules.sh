@@ -1,0 +1,4 @@
+case :${MODULEPATH:-}: in
+*:'{{ vars.modules }}':*) ;;
+*) export MODULEPATH='{{ vars.modules }}'"${MODULEPATH:+:$MODULEPATH}" ;;
+esac
