@@ -14,6 +14,9 @@ Machine N, from 1 to 9, has
 
 A machine is `bios`, `uefi`, `secure` (UEFI with Secure Boot) or `bmc-only` (it prints a line each second). Options:
   memory=MB, cpus=N, disk=GB   its size: by default 768, 1 and 10
+  cards=N                      further cards from enp0s16 on, at a second switch with a server at 10.95.0.1/24
+  raid                         SYSTEM-N is one of two volumes with that serial number; the larger one is blank, too
+  old-system                   UEFI keeps its own boot order, and the folder DIR/mN/old is the first disk in it
   tpm                          a TPM 2.0
   order=disk                   the disk is the first boot device, not the network
   post=SECONDS                 a self-test before each boot
@@ -26,6 +29,7 @@ A machine is `bios`, `uefi`, `secure` (UEFI with Secure Boot) or `bmc-only` (it 
 While COMMAND runs, with DIR also in $RACK:
     rack.py DIR --do cut-power | restore-power     for all machines and BMCs
     rack.py DIR --do on N | off N | reset N        the buttons of a machine; it also wakes on LAN
+    rack.py DIR --do new-card N                    from its next boot, its MAC is 52:54:00:93:00:1N
     rack.py DIR --do power N | console N           prints its state, or its console
 
 It needs root, and Debian's packages qemu-system-x86, ovmf, ipxe-qemu, openipmi, iproute2 and e2fsprogs; depending on
@@ -61,8 +65,8 @@ from typing import Any, NoReturn
 USER, PASSWORD = "admin", "rack-test"
 RUN = Path("/run/rack")
 FIRMWARES = ("bios", "uefi", "secure", "bmc-only")
-NUMBERS = {"memory": 768, "cpus": 1, "disk": 10, "post": 0, "stp": 0}
-FLAGS = ("tpm", "stays-off", "etag", "forgets", "order=disk", "order=network")
+NUMBERS = {"memory": 768, "cpus": 1, "disk": 10, "post": 0, "stp": 0, "cards": 0}
+FLAGS = ("tpm", "raid", "old-system", "stays-off", "etag", "forgets", "order=disk", "order=network")
 # Boot devices as Redfish and as ipmi_sim name them.
 DEVICES = {"None": "none", "Pxe": "pxe", "Hdd": "default"}
 
@@ -185,16 +189,20 @@ class Machine:
             print(time.strftime("%T"), event, file=events)
 
     async def install(self) -> None:
-        for name in ("bmc", "tpm"):
+        for name in ("bmc", "tpm", "old"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
-        for name in ("console", "events", "system"):
+        for name in ("console", "events", "system", "volume"):
             (self.folder / name).touch()
         if self.kind.firmware != "bmc-only" and not (self.folder / "data").exists():
             os.truncate(self.folder / "system", self.kind.numbers["disk"] << 30)
+            os.truncate(self.folder / "volume", self.kind.numbers["disk"] << 31)
             (self.folder / "data").touch()
             run("mke2fs", "-q", "-t", "ext4", "-L", "keep", self.folder / "data", "16M")
         ip(f"tuntap add m{self.number} mode tap")
         ip(f"link set m{self.number} up")
+        for card in range(self.kind.numbers["cards"]):
+            ip(f"tuntap add m{self.number}c{card} mode tap")
+            ip(f"link set m{self.number}c{card} up master outside")
         ip(f"address add {self.bmc_address}/24 dev bmcs")
         self.console_server = await asyncio.start_server(self.serial_over_lan, "127.0.0.1", 0)
         await self.start_bmc()
@@ -300,10 +308,43 @@ class Machine:
                 return False
             return b'"guest-reset"' in await events.read()
 
+    def drives_and_cards(self, from_disk: bool) -> list[tuple[str, str]]:
+        n, flags = self.number, self.kind.flags
+
+        def place(index: int) -> str:
+            """With any such option, OVMF replaces its own boot order."""
+            has_order = "old-system" in flags and (self.folder / "VARS_4M").exists()
+            return "" if from_disk and has_order else f",bootindex={index}"
+
+        # SeaBIOS boots by the iPXE in the card's ROM. Without a ROM, OVMF uses its own PXE client.
+        is_bios = self.kind.firmware == "bios"
+        card = "e1000,romfile=/usr/lib/ipxe/qemu/pxe-e1000.rom" if is_bios else "virtio-net-pci,romfile="
+        options = [
+            ("netdev", f"tap,id=cable,ifname=m{n},script=no,downscript=no"),
+            ("device", f"{card},netdev=cable,mac={self.mac}{place(3 if from_disk else 0)}"),
+            ("drive", "if=none,id=data,format=raw,file=data"),
+            ("device", f"ide-hd,bus=ide.0,drive=data,serial=DATA-{n}"),
+            ("drive", "if=none,id=system,format=raw,cache=unsafe,discard=unmap,file=system"),
+        ]
+        if "raid" in flags:
+            options += [
+                ("device", "virtio-scsi-pci"),
+                ("drive", "if=none,id=volume,format=raw,file=volume"),
+                ("device", f"scsi-hd,drive=volume,serial=SYSTEM-{n},wwn=0x5000000000000002"),
+                ("device", f"scsi-hd,drive=system,serial=SYSTEM-{n},wwn=0x5000000000000001{place(2)}"),
+            ]
+        else:
+            options.append(("device", f"ide-hd,bus=ide.1,drive=system,serial=SYSTEM-{n}{place(2)}"))
+        if "old-system" in flags:
+            options.append(("drive", "if=none,id=old,format=raw,readonly=on,file=fat:old"))
+            options.append(("device", f"virtio-blk-pci,drive=old,serial=OLD-{n}{place(1)}"))
+        for more in range(self.kind.numbers["cards"]):
+            options.append(("netdev", f"tap,id=c{more},ifname=m{n}c{more},script=no,downscript=no"))
+            options.append(("device", f"e1000,romfile=,netdev=c{more},addr=1{more},mac=52:54:00:95:0{more}:0{n}"))
+        return options
+
     def qemu(self, from_disk: bool) -> list[str]:
         n, firmware = self.number, self.kind.firmware
-        # SeaBIOS boots by the iPXE in the card's ROM. Without a ROM, OVMF uses its own PXE client.
-        card = "e1000,romfile=/usr/lib/ipxe/qemu/pxe-e1000.rom" if firmware == "bios" else "virtio-net-pci,romfile="
         options = [
             ("machine", f"q35,graphics=off,smm={'on' if firmware == 'secure' else 'off'}"),
             *([("accel", "kvm"), ("cpu", "host")] if self.use_kvm else [("accel", "tcg"), ("cpu", "Westmere")]),
@@ -317,12 +358,7 @@ class Machine:
             ("serial", "chardev:console"),
             ("boot", "strict=on"),
             ("device", "virtio-rng-pci"),
-            ("netdev", f"tap,id=cable,ifname=m{n},script=no,downscript=no"),
-            ("device", f"{card},netdev=cable,mac={self.mac},bootindex={2 if from_disk else 0}"),
-            ("drive", "if=none,id=data,format=raw,file=data"),
-            ("device", f"ide-hd,bus=ide.0,drive=data,serial=DATA-{n}"),
-            ("drive", "if=none,id=system,format=raw,cache=unsafe,discard=unmap,file=system"),
-            ("device", f"ide-hd,bus=ide.1,drive=system,serial=SYSTEM-{n},bootindex=1"),
+            *self.drives_and_cards(from_disk),
             ("chardev", f"socket,id=in-band,host=127.0.0.1,port={9000 + n},{reconnect_option()}"),
             ("device", "ipmi-bmc-extern,id=bmc,chardev=in-band"),
             ("device", "isa-ipmi-kcs,bmc=bmc"),
@@ -502,12 +538,15 @@ class Rack(asyncio.DatagramProtocol):
         ip("link add bmcs up type veth peer name bmc0 netns owner")
         ip("-n owner address add 10.94.0.1/24 broadcast + dev bmc0")
         ip("-n owner link set bmc0 up")
+        if any(machine.kind.numbers["cards"] for machine in self.machines):
+            ip("link add outside up type bridge")
+            self.plug("server", "eth0", "10.95.0.1/24", "outside")
         if self.arguments.router:
             ip("address add 10.93.0.254/16 dev switch")
 
-    def plug(self, namespace: str, interface: str, address: str) -> None:
+    def plug(self, namespace: str, interface: str, address: str, switch: str = "switch") -> None:
         ip(f"netns add {namespace}")
-        ip(f"link add {namespace} up master switch type veth peer name {interface} netns {namespace}")
+        ip(f"link add {namespace} up master {switch} type veth peer name {interface} netns {namespace}")
         ip(f"-n {namespace} address add {address} broadcast + dev {interface}")
         for name in ("lo", interface):
             ip(f"-n {namespace} link set {name} up")
@@ -553,6 +592,8 @@ class Rack(asyncio.DatagramProtocol):
             case [button, number] if button in buttons and number in machines:
                 if self.has_power:
                     await machines[number].power(buttons[button])
+            case ["new-card", number] if number in machines:
+                machines[number].mac = f"52:54:00:93:00:1{number}"
             case ["power", number] if number in machines:
                 return b"on\n" if machines[number].is_on else b"off\n"
             case ["console", number] if number in machines:

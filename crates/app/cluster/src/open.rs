@@ -21,7 +21,7 @@ use muster_pki::{Authority, Secrets};
 use muster_plan::Policy;
 use muster_provider::{OpenContext, Provider, Tags};
 use muster_store::{ClusterRecord, NodeRecord, ProviderRecord, Store};
-use muster_types::{ClusterName, Generation, Redacted, natural_order};
+use muster_types::{ClusterName, Generation, NodeName, Redacted, natural_order};
 use tokio::sync::mpsc;
 
 use crate::agents::for_providers::ClusterAgents;
@@ -139,6 +139,8 @@ impl Context {
         if record.as_ref().is_none_or(|record| record.reading.hosts.is_empty()) {
             number_as_recorded(compiled, &providers)?;
         }
+        let recorded = record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default();
+        number_booted(compiled, recorded, &providers)?;
         let values = known.values().cloned().collect();
         compiled.give_secrets(known);
         self.set_commands(compiled, None)?;
@@ -397,6 +399,26 @@ pub(crate) fn number_as_recorded(compiled: &mut Compiled, providers: &Providers)
     let mut places = BTreeMap::new();
     for host in compiled.hosts() {
         places.extend(hosts.node_on(&host.machine)?.map(|node| (node, host.place)));
+    }
+    compiled.keep_hosts(&places);
+    Ok(())
+}
+
+/// The same for physical machines, also for one whose MAC address has changed. `places`: those of the existing nodes.
+pub(crate) fn number_booted(
+    compiled: &mut Compiled,
+    mut places: BTreeMap<NodeName, String>,
+    providers: &Providers,
+) -> Result<(), Failure> {
+    let Some((_, boot)) = providers.network_boot() else { return Ok(()) };
+    let hosts = compiled.hosts();
+    let nodes = boot.recognise(&hosts.iter().map(|host| host.machine.clone()).collect::<Vec<_>>())?;
+    for (host, node) in hosts.into_iter().zip(nodes) {
+        let is_booted = host.machine.settings.is_some_and(|it| it.get(muster_provider::MACHINE_KEY).is_some());
+        if let Some(node) = if is_booted { node } else { host.node } {
+            places.retain(|other, place| *place != host.place || other.group() != node.group());
+            places.insert(node, host.place);
+        }
     }
     compiled.keep_hosts(&places);
     Ok(())

@@ -116,6 +116,11 @@ impl NodeName {
         group.unwrap_or_else(|| GroupName(self.0.clone()))
     }
 
+    /// Whether it has the form that groups give, and is not the name on a machine's label.
+    pub fn is_numbered(&self) -> bool {
+        self.index().is_some_and(|number| number > 0 && Self::of(&self.group(), number).as_ref() == Ok(self))
+    }
+
     /// The number after the last dash, used for natural order: `web-2` before `web-10`.
     pub fn index(&self) -> Option<u32> {
         self.0.rsplit_once('-')?.1.parse().ok()

@@ -1,13 +1,18 @@
 //! The operations on a BMC, whatever its protocol.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_stdx::Backoff;
 
 use crate::ipmi::Ipmi;
 use crate::redfish::Redfish;
 use crate::types::Action;
-use crate::{BmcAddress, BmcError, BootDevice, Console, Credentials, Learned, Off, Power, Protocol};
+use crate::{BmcAddress, BmcError, BootDevice, Console, Credentials, Facts, Learned, Off, Power, Protocol};
+
+/// How long an order is repeated while the BMC is busy.
+const BUSY_TIME: Duration = Duration::from_secs(20);
+const POWER_OFF_TIME: Duration = Duration::from_mins(1);
 
 /// Clones share what was learned, and take turns: BMCs have few sessions.
 #[derive(Clone)]
@@ -74,12 +79,48 @@ impl Bmc {
         self.keep_device(device).await
     }
 
-    /// `boot_once`, directly followed by `reset`. If the BMC does not keep the device, the power stays as it is.
-    pub async fn boot_from(&self, device: BootDevice) -> Result<(), BmcError> {
+    /// `boot_once`, directly followed by `reset`. If the BMC only switches the power, returns why the firmware's boot order applies.
+    pub async fn boot_from(&self, device: BootDevice) -> Result<Option<BmcError>, BmcError> {
         let _turn = self.0.turn.lock().await;
-        let power = self.read_power().await?;
-        self.keep_device(device).await?;
-        self.act(start(power)).await
+        let mut power = self.read_power().await?;
+        let mut kept = self.keep_device(device).await;
+        // A machine that never leaves its self-test takes settings only while it is off.
+        if power == Power::On && matches!(kept, Err(BmcError::Busy { .. })) {
+            self.cut_power().await?;
+            (power, kept) = (Power::Off, self.keep_device(device).await);
+        }
+        let problem = match kept {
+            Err(
+                error @ (BmcError::BootDeviceNotKept { .. } | BmcError::Refused { .. } | BmcError::Unexpected { .. }),
+            ) => Some(error),
+            other => other.map(|()| None)?,
+        };
+
+        let started = self.act(start(power)).await;
+        if started.is_err() {
+            // The first error is the one to report.
+            self.clear_device().await.ok();
+        }
+        started.map(|()| problem)
+    }
+
+    /// The value of `Learned::is_uefi` to try on a machine that has stayed silent. Redfish is never switched away from UEFI,
+    /// since some BMCs keep that setting.
+    pub async fn other_mode(&self) -> Result<Option<bool>, BmcError> {
+        let _turn = self.0.turn.lock().await;
+        match &self.0.redfish {
+            Some(redfish) => Ok(redfish.is_legacy().await?.then_some(true)),
+            None => Ok(Some(self.0.learned.is_uefi == Some(false))),
+        }
+    }
+
+    /// Only reads, and leaves out serial numbers.
+    pub async fn describe(&self) -> Result<Facts, BmcError> {
+        let _turn = self.0.turn.lock().await;
+        match &self.0.redfish {
+            Some(redfish) => redfish.describe().await,
+            None => self.0.ipmi.describe().await,
+        }
     }
 
     /// The addresses of the machine's network cards. Empty if the BMC does not report them, as with IPMI. BMCs often leave out
@@ -121,9 +162,43 @@ impl Bmc {
     }
 
     async fn act(&self, action: Action) -> Result<(), BmcError> {
+        match self.order(action).await {
+            Err(BmcError::Refused { .. }) if action == Action::Reset => {
+                self.cut_power().await?;
+                self.order(Action::On).await
+            }
+            result => result,
+        }
+    }
+
+    async fn cut_power(&self) -> Result<(), BmcError> {
+        self.order(Action::Off(Off::Forced)).await?;
+        let mut backoff = Backoff::from_millis(500, 2000).within(POWER_OFF_TIME);
+        while self.read_power().await? == Power::On && backoff.wait().await {}
+        Ok(())
+    }
+
+    async fn order(&self, action: Action) -> Result<(), BmcError> {
+        while_busy(|| async {
+            match &self.0.redfish {
+                Some(redfish) => redfish.act(action).await,
+                None => self.0.ipmi.act(action).await,
+            }
+        })
+        .await
+    }
+
+    async fn set_device(&self, device: BootDevice) -> Result<bool, BmcError> {
         match &self.0.redfish {
-            Some(redfish) => redfish.act(action).await,
-            None => self.0.ipmi.act(action).await,
+            Some(redfish) => Box::pin(redfish.set_device(device)).await,
+            None => self.0.ipmi.set_device(device).await,
+        }
+    }
+
+    async fn clear_device(&self) -> Result<(), BmcError> {
+        match &self.0.redfish {
+            Some(redfish) => Box::pin(redfish.clear_device()).await,
+            None => self.0.ipmi.clear_device().await,
         }
     }
 
@@ -131,11 +206,7 @@ impl Bmc {
     async fn keep_device(&self, device: BootDevice) -> Result<(), BmcError> {
         let mut backoff = Backoff::from_millis(500, 2000).tries(4);
         loop {
-            let is_kept = match &self.0.redfish {
-                Some(redfish) => redfish.set_device(device).await?,
-                None => self.0.ipmi.set_device(device).await?,
-            };
-            if is_kept {
+            if while_busy(|| self.set_device(device)).await? {
                 return Ok(());
             }
             if !backoff.wait().await {
@@ -143,6 +214,11 @@ impl Bmc {
             }
         }
     }
+}
+
+async fn while_busy<T, F: Future<Output = Result<T, BmcError>>>(call: impl FnMut() -> F) -> Result<T, BmcError> {
+    let backoff = Backoff::from_millis(500, 4000).within(BUSY_TIME);
+    Box::pin(backoff.retry(call, |error| matches!(error, BmcError::Busy { .. }))).await
 }
 
 fn start(power: Power) -> Action {

@@ -56,7 +56,9 @@ impl BmcError {
                 "Redfish needs TLS 1.2 with ECDHE, IPMI cipher suite 17 or 3; update the BMC's firmware, or use the other protocol"
             }
             Self::Busy { .. } => "try again in a minute; close other sessions, or restart the BMC",
-            Self::Refused { .. } => "check that the user is an administrator of the BMC, and look at its event log",
+            Self::Refused { .. } => {
+                "look at the BMC's event log and at the user's role, or use the other protocol: `ipmi://` or `redfish://`"
+            }
             Self::BootDeviceNotKept { .. } => {
                 "put the network first in the firmware's boot order, update the BMC's firmware, or use the other protocol"
             }

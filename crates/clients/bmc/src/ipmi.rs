@@ -10,14 +10,13 @@ use parking_lot::Mutex;
 use tokio::process::Command;
 
 use crate::types::Action;
-use crate::{BmcAddress, BmcError, BootDevice, Credentials, Learned, Off, Power};
+use crate::{BmcAddress, BmcError, BootDevice, Credentials, Facts, Learned, Off, Power};
 
 /// The suites with encryption, the better one first. ipmitool's own detection stalls with some BMCs.
 const CIPHER_SUITES: [u8; 2] = [17, 3];
 const TIMEOUT: Duration = Duration::from_secs(45);
 /// Get System Boot Options, parameter 5: the boot flags (IPMI 2.0, section 28.13).
 const GET_BOOT_FLAGS: [&str; 6] = ["raw", "0x00", "0x09", "0x05", "0x00", "0x00"];
-const FLAG_EFI: u8 = 0x20;
 const DEVICE_BITS: u8 = 0x3c;
 
 pub(crate) struct Ipmi {
@@ -72,18 +71,33 @@ impl Ipmi {
 
     /// Returns whether the BMC shows the device afterwards. Its timer of 60 seconds is left alone: some BMCs fail without it.
     pub(crate) async fn set_device(&self, device: BootDevice) -> Result<bool, BmcError> {
-        let is_uefi = match self.is_uefi {
-            Some(is_uefi) => is_uefi,
-            None => self.boot_flags().await?[0] & FLAG_EFI != 0,
-        };
         let (word, bits) = match device {
             BootDevice::Network => ("pxe", 0x04),
             BootDevice::Disk => ("disk", 0x08),
         };
         let mut words = vec!["chassis", "bootdev", word];
-        words.extend(is_uefi.then_some("options=efiboot"));
+        words.extend(self.is_uefi.unwrap_or(true).then_some("options=efiboot"));
         self.run("set the boot device", &words).await?;
         Ok(self.boot_flags().await?[1] & DEVICE_BITS == bits)
+    }
+
+    pub(crate) async fn clear_device(&self) -> Result<(), BmcError> {
+        self.run("clear the boot device", &["chassis", "bootdev", "none"]).await.map(drop)
+    }
+
+    pub(crate) async fn describe(&self) -> Result<Facts, BmcError> {
+        let printed = self.run("describe itself", &["mc", "info"]).await?;
+        let pairs = printed.lines().filter_map(|line| line.split_once(':'));
+        let mut facts: Facts = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect();
+        facts.retain(|key, _| {
+            ["Firmware", "IPMI", "Manufacturer", "Product"].iter().any(|start| key.starts_with(start))
+        });
+        facts.insert(
+            "Boot flags".to_owned(),
+            self.boot_flags().await.map_or_else(|error| error.to_string(), hex::encode),
+        );
+        facts.extend(self.cipher_suite().map(|suite| ("Cipher suite".to_owned(), suite.to_string())));
+        Ok(facts)
     }
 
     /// Logs in once before, which finds the cipher suite and gives the usual errors.

@@ -14,5 +14,5 @@ pub use address::{AddressError, BmcAddress, Protocol};
 pub use bmc::Bmc;
 pub use console::Console;
 pub use error::BmcError;
-pub use types::{BootDevice, Credentials, Learned, Off, Power};
+pub use types::{BootDevice, Credentials, Facts, Learned, Off, Power};
 pub use wake_on_lan::wake_on_lan;

@@ -17,12 +17,16 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::types::Action;
-use crate::{BmcAddress, BmcError, BootDevice, Credentials, Learned, Off, Power};
+use crate::{BmcAddress, BmcError, BootDevice, Credentials, Facts, Learned, Off, Power};
 
 const SYSTEMS: &str = "/redfish/v1/Systems";
 const CARDS_MAX: usize = 64;
 const REDIRECTS_MAX: usize = 3;
 const MODE: &str = "BootSourceOverrideMode";
+const SETTINGS: &str = "/@Redfish.Settings/SettingsObject/@odata.id";
+/// The ends of the ids of messages whose cause passes by itself.
+const PASSING: [&str; 4] =
+    ["UnableToModifyDuringSystemPOST", "ServiceTemporarilyUnavailable", "ResourceInUse", "SYS518"];
 
 pub(crate) struct Redfish {
     name: String,
@@ -33,6 +37,7 @@ pub(crate) struct Redfish {
     pin: Arc<Pin>,
     /// Whether the address names the system.
     is_named: bool,
+    is_uefi: Option<bool>,
     system: Mutex<Option<String>>,
     is_refused: AtomicBool,
 }
@@ -79,6 +84,7 @@ impl Redfish {
             client,
             pin,
             is_named: address.system.is_some(),
+            is_uefi: learned.is_uefi,
             system: Mutex::new(address.system.clone().or_else(|| learned.system.clone())),
             is_refused: AtomicBool::new(false),
         }
@@ -109,33 +115,98 @@ impl Redfish {
             Action::Off(Off::Forced) => &["ForceOff"],
             Action::Reset => &["ForceRestart", "PowerCycle"],
         };
-        let allowed = reset["ResetType@Redfish.AllowableValues"].as_array();
-        let kind = kinds.iter().find(|kind| allowed.is_some_and(|allowed| allowed.iter().any(|one| one == **kind)));
+        let allowed = self.reset_types(reset).await;
+        let kind =
+            kinds.iter().find(|kind| allowed.as_array().is_some_and(|allowed| allowed.iter().any(|one| one == **kind)));
         let usual = format!("{}/Actions/ComputerSystem.Reset", system.path.trim_end_matches('/'));
         let body = json!({ "ResetType": kind.unwrap_or(&kinds[0]) });
         let response = self.send(Method::POST, reset["target"].as_str().unwrap_or(&usual), Some(&body), None).await?;
         self.accepted("change the power", &response)
     }
 
-    /// Returns whether the BMC shows the device afterwards. Some BMCs refuse the boot mode, and others reset it if it is omitted,
-    /// so it is sent only if it has changed.
+    /// Null if the BMC does not list them.
+    async fn reset_types(&self, reset: &Value) -> Value {
+        if let Some(path) = reset["@Redfish.ActionInfo"].as_str()
+            && let Ok(Some(info)) = self.get(path).await
+            && let Some(found) =
+                info.body["Parameters"].as_array().into_iter().flatten().find(|it| it["Name"] == "ResetType")
+        {
+            return found["AllowableValues"].clone();
+        }
+        reset["ResetType@Redfish.AllowableValues"].clone()
+    }
+
+    /// Returns whether the BMC shows the device afterwards.
     pub(crate) async fn set_device(&self, device: BootDevice) -> Result<bool, BmcError> {
         let target = match device {
             BootDevice::Network => "Pxe",
             BootDevice::Disk => "Hdd",
         };
-        let before = self.system().await?;
-        let mut boot = json!({ "BootSourceOverrideTarget": target, "BootSourceOverrideEnabled": "Once" });
-        self.patch(&before, &boot).await?;
-        let mut after = self.system().await?;
-        let mode = &before.body["Boot"][MODE];
-        if mode.is_string() && after.body["Boot"][MODE] != *mode {
-            boot[MODE] = mode.clone();
-            self.patch(&after, &boot).await?;
-            after = self.system().await?;
+        self.set_override(json!({ "BootSourceOverrideTarget": target, "BootSourceOverrideEnabled": "Once" })).await
+    }
+
+    pub(crate) async fn clear_device(&self) -> Result<(), BmcError> {
+        self.set_override(json!({ "BootSourceOverrideTarget": "None", "BootSourceOverrideEnabled": "Disabled" }))
+            .await
+            .map(drop)
+    }
+
+    /// Some BMCs take it only in a separate resource for pending settings.
+    async fn set_override(&self, boot: Value) -> Result<bool, BmcError> {
+        let system = self.system().await?;
+        let result = self.set_override_in(&system, boot.clone()).await;
+        if matches!(result, Ok(false) | Err(BmcError::Refused { .. }))
+            && let Some(path) = system.body.pointer(SETTINGS).and_then(Value::as_str)
+            && let Some(settings) = self.get(path).await?
+        {
+            return self.set_override_in(&settings, boot).await;
         }
-        let kept = &after.body["Boot"];
-        Ok(kept["BootSourceOverrideTarget"] == target && kept["BootSourceOverrideEnabled"] != "Disabled")
+        result
+    }
+
+    /// Some BMCs refuse the boot mode, and others reset it if it is omitted, so it is sent only if it is wrong.
+    async fn set_override_in(&self, before: &Resource, mut boot: Value) -> Result<bool, BmcError> {
+        let read = async || self.get(&before.path).await?.ok_or_else(|| self.unexpected("its boot settings"));
+        self.patch(before, &boot).await?;
+        let mut after = read().await?;
+
+        let reported = before.body["Boot"][MODE].as_str();
+        let wanted = self.is_uefi.map(|is_uefi| if is_uefi { "UEFI" } else { "Legacy" });
+        if let Some(mode) = reported.and(wanted).or(reported).filter(|mode| after.body["Boot"][MODE] != *mode) {
+            boot[MODE] = mode.into();
+            self.patch(&after, &boot).await?;
+            after = read().await?;
+        }
+        let effect =
+            |boot: &Value| (boot["BootSourceOverrideTarget"].clone(), boot["BootSourceOverrideEnabled"] == "Disabled");
+        Ok(effect(&after.body["Boot"]) == effect(&boot))
+    }
+
+    pub(crate) async fn is_legacy(&self) -> Result<bool, BmcError> {
+        Ok(self.system().await?.body["Boot"][MODE] == "Legacy")
+    }
+
+    pub(crate) async fn describe(&self) -> Result<Facts, BmcError> {
+        let Resource { path, body, etag } = self.system().await?;
+        let mut found = json!({
+            "System": path,
+            "ETag": etag,
+            "SettingsObject": body.pointer(SETTINGS),
+            "ResetTypes": self.reset_types(&body["Actions"]["#ComputerSystem.Reset"]).await,
+        });
+        for key in ["Manufacturer", "Model", "BiosVersion", "@odata.type"] {
+            found[key] = body[key].clone();
+        }
+        if let Some(path) = body["Links"]["ManagedBy"][0]["@odata.id"].as_str()
+            && let Ok(Some(manager)) = self.get(path).await
+        {
+            found["FirmwareVersion"] = manager.body["FirmwareVersion"].clone();
+        }
+        let boot = body["Boot"].as_object().into_iter().flatten().filter(|(key, _)| key.starts_with("BootSource"));
+        let all = found.as_object().into_iter().flatten().chain(boot);
+        Ok(all
+            .map(|(key, value)| (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+            .collect())
     }
 
     pub(crate) async fn macs(&self) -> Result<Vec<[u8; 6]>, BmcError> {
@@ -265,11 +336,13 @@ impl Redfish {
             return Ok(());
         }
         let error = &serde_json::from_slice::<Value>(&response.body).unwrap_or_default()["error"];
-        let text = error["@Message.ExtendedInfo"][0]["Message"].as_str().or(error["message"].as_str());
+        let [text, id] = ["Message", "MessageId"].map(|key| error["@Message.ExtendedInfo"][0][key].as_str());
+        let text = text.or(id).or(error["message"].as_str());
         let text: String = text.unwrap_or("no reason given").chars().take(300).collect();
         let (bmc, message) = (self.name.clone(), format!("{} ({})", OneLine(&text), response.status));
         Err(match response.status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => BmcError::Busy { bmc, message },
+            _ if id.is_some_and(|id| PASSING.iter().any(|end| id.ends_with(end))) => BmcError::Busy { bmc, message },
             _ => BmcError::Refused { bmc, action, message },
         })
     }

@@ -12,6 +12,9 @@ pub struct Credentials {
     pub password: Redacted<String>,
 }
 
+/// What a BMC says about itself, by the names that its protocol has.
+pub type Facts = std::collections::BTreeMap<String, String>;
+
 /// What calls have found out about a BMC. The caller stores it between runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -22,8 +25,8 @@ pub struct Learned {
     pub cipher_suite: Option<u8>,
     /// The path of the machine in Redfish.
     pub system: Option<String>,
-    /// Whether the machine boots by UEFI, which IPMI must state with each boot device. The caller may set it; otherwise the
-    /// BMC's last setting is repeated.
+    /// Whether the machine is to boot by UEFI. The caller sets it. Otherwise Redfish keeps its mode, and IPMI, which cannot
+    /// tell, asks for UEFI.
     pub is_uefi: Option<bool>,
 }
 

@@ -79,6 +79,9 @@ pub struct BootMachine {
     /// Once the machine has reported `Stage::Committed` for this order, it boots its disk.
     #[serde(default)]
     pub once: bool,
+    /// Until it is committed, the order counts only while a client holds it; see `BootClient::hold`.
+    #[serde(default)]
+    pub needs_holder: bool,
     /// Sending the document of this name counts as that report, for an installer, which sends none.
     #[serde(default)]
     pub committing_document: Option<String>,
@@ -118,7 +121,7 @@ pub struct Linux {
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Document {
-    /// `{server}` stands for the service's `IP:PORT`.
+    /// `{server}` stands for the service's `IP:PORT`; in a committing document only within the URLs of its routes.
     pub text: String,
     /// By the service's clock.
     pub until: Option<Timestamp>,
@@ -156,6 +159,7 @@ impl BootMachine {
             boot,
             order: String::new(),
             once: false,
+            needs_holder: false,
             committing_document: None,
             documents: BTreeMap::new(),
             wake: None,
@@ -178,6 +182,14 @@ impl BootConfig {
 
     pub fn machine(&self, mac: Mac) -> Option<&BootMachine> {
         self.machines.iter().find(|machine| machine.mac == mac)
+    }
+
+    /// Adds the machines, the files and the discovery of another configuration.
+    pub(crate) fn extended(&self, other: &Self) -> Self {
+        let mut all = Self { discovery: other.discovery.clone(), ..self.clone() };
+        all.machines.extend_from_slice(&other.machines);
+        all.kept_files.extend(other.kept_files.iter().cloned());
+        all
     }
 
     /// The files that the configuration names, apart from the loaders with fixed names.

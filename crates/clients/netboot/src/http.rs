@@ -162,7 +162,9 @@ impl Server {
 
     async fn document(&self, target: &Target, name: &str) -> io::Result<Response> {
         let found = self.shared.with(|state| {
-            let machine = state.machine(target.mac)?;
+            let machine = state
+                .machine(target.mac)
+                .filter(|machine| machine.committing_document.is_none() || !state.is_withdrawn(machine.mac))?;
             Some((machine.documents.get(name)?.clone(), machine.committing_document.as_deref() == Some(name)))
         });
         let Some((document, commits)) = found else {
@@ -184,7 +186,12 @@ impl Server {
             *count = count.saturating_add(1);
             status.observed.expired_document.take_if(|expired| expired == name);
         });
-        Ok(document.text.replace("{server}", &self.address.to_string()).into_response())
+        // The answers for an installer are the user's text.
+        let placeholder = if commits { "http://{server}/machines/" } else { "{server}" };
+        Ok(document
+            .text
+            .replace(placeholder, &placeholder.replace("{server}", &self.address.to_string()))
+            .into_response())
     }
 
     async fn report(&self, target: &Target, body: Incoming) -> io::Result<Response> {
@@ -202,6 +209,13 @@ impl Server {
         };
         report.detail.truncate(report.detail.floor_char_boundary(DETAIL_BYTES_MAX));
         let mac = target.mac;
+        if report.stage == Stage::Committed && self.shared.with(|state| state.is_withdrawn(mac)) {
+            self.shared.note(mac, |_, _| {});
+            return Ok(text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the run that gave the order has ended; nothing is written before the next one",
+            ));
+        }
         if matches!(report.stage, Stage::Committed | Stage::Installed) {
             let (shared, copy) = (Arc::clone(&self.shared), report.clone());
             if !blocking(move || shared.record(mac, &copy)).await? {

@@ -7,6 +7,7 @@ pub mod dhcp;
 mod error;
 mod explain;
 mod folder;
+mod holds;
 mod http;
 mod interface;
 mod limits;

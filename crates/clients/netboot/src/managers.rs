@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_bmc::{Bmc, BmcError, BootDevice};
+use muster_bmc::{Bmc, BootDevice};
 use muster_stdx::{OnError, Supervisor};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,10 +53,7 @@ async fn wake(shared: Arc<Shared>, mac: Mac, address: Ipv4Addr, wake: Wake) -> R
     let resets = || shared.with(|state| state.status.machines.get(&mac).map_or(u32::MAX, |status| status.resets));
     while resets() < wake.attempts && stays_silent(&shared, mac, address, &wake).await {
         let boots_linux = shared.with(|state| state.target(mac)).is_some_and(|target| target.linux.is_some());
-        let result = match bmc.boot_from(if boots_linux { BootDevice::Network } else { BootDevice::Disk }).await {
-            Err(BmcError::BootDeviceNotKept { .. }) => bmc.reset().await,
-            result => result,
-        };
+        let result = bmc.boot_from(if boots_linux { BootDevice::Network } else { BootDevice::Disk }).await;
         // After a power cut the BMC may be starting, too. If it answers now, the order may have arrived.
         let is_attempt = result.is_ok() || bmc.power().await.is_ok();
         tracing::info!(%mac, error = result.as_ref().err().map(tracing::field::display), "reset a silent machine");

@@ -266,6 +266,7 @@ impl BootService {
     async fn maintain(self) -> Result<(), Infallible> {
         let mut taken_elsewhere = BTreeSet::new();
         loop {
+            self.shared.with(State::drop_unheld_extension);
             let result = self.resume(&mut *self.running.lock().await).await;
             // A machine that has taken another server's offer is a reason to search at once.
             let current: BTreeSet<Ipv4Addr> = self

@@ -10,7 +10,9 @@ use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::BootError;
 use crate::folder::{Commitment, Folder, Orders, commitment};
+use crate::holds::Holds;
 use crate::loaders::Target;
 use crate::{
     Addressing, Boot, BootConfig, BootMachine, BootStatus, Discovery, GRUB, Loader, Mac, MachineStatus, Report, Stage,
@@ -31,7 +33,12 @@ pub(crate) struct Shared {
 
 #[derive(Default)]
 pub(crate) struct State {
+    /// The stored one with its extension.
     pub(crate) config: Option<Arc<BootConfig>>,
+    stored: Option<Arc<BootConfig>>,
+    /// What another command serves through this service, with the order that it holds.
+    extension: Option<(String, BootConfig)>,
+    pub(crate) holds: Holds,
     by_mac: HashMap<Mac, usize>,
     by_address: HashMap<Ipv4Addr, Mac>,
     orders: Orders,
@@ -63,7 +70,12 @@ impl Shared {
     }
 
     pub(crate) fn status(&self) -> BootStatus {
-        BootStatus { time: Timestamp::now(), ..self.state.lock().status.clone() }
+        let state = self.state.lock();
+        let mut status = BootStatus { time: Timestamp::now(), ..state.status.clone() };
+        for (mac, machine) in &mut status.machines {
+            machine.is_withdrawn = state.is_withdrawn(*mac);
+        }
+        status
     }
 
     /// Notes something that a machine has done.
@@ -124,7 +136,34 @@ impl State {
         state
     }
 
-    pub(crate) fn configure(&mut self, config: Option<Arc<BootConfig>>) {
+    pub(crate) fn extend(&mut self, order: String, extension: BootConfig) -> Result<(), BootError> {
+        if self.extension.as_ref().is_some_and(|(other, _)| *other != order) {
+            return Err(BootError::Config { reason: "another discovery or repair is using the service".to_owned() });
+        }
+        self.stored.as_ref().ok_or(BootError::Stopped)?.extended(&extension).validate()?;
+        self.holds.insert(&order);
+        self.extension = Some((order, extension));
+        self.configure(self.stored.clone());
+        Ok(())
+    }
+
+    pub(crate) fn drop_unheld_extension(&mut self) {
+        if self.extension.take_if(|(order, _)| !self.holds.contains(order)).is_some() {
+            self.configure(self.stored.clone());
+        }
+    }
+
+    pub(crate) fn is_withdrawn(&self, mac: Mac) -> bool {
+        self.machine(mac).is_some_and(|BootMachine { needs_holder, order, .. }| {
+            *needs_holder && !self.holds.contains(order) && commitment(&self.orders, mac, order).is_none()
+        })
+    }
+
+    pub(crate) fn configure(&mut self, stored: Option<Arc<BootConfig>>) {
+        let extended = stored.as_ref().zip(self.extension.as_ref()).map(|(stored, (_, other))| stored.extended(other));
+        let config = extended.filter(|all| all.validate().is_ok()).map(Arc::new).or_else(|| stored.clone());
+        self.stored = stored;
+
         let machines = config.as_ref().map_or(&[][..], |config| &config.machines);
         self.by_mac = machines.iter().enumerate().map(|(index, machine)| (machine.mac, index)).collect();
         self.by_address = machines.iter().map(|machine| (machine.address, machine.mac)).collect();
@@ -163,7 +202,7 @@ impl State {
         if let Some(machine) = self.machine(mac) {
             let is_done = machine.once && commitment(&self.orders, mac, &machine.order).is_some();
             let linux = match &machine.boot {
-                Boot::Linux(linux) if !is_done => Some(linux.clone()),
+                Boot::Linux(linux) if !is_done && !self.is_withdrawn(mac) => Some(linux.clone()),
                 _ => None,
             };
             let (name, loader) = (Some(machine.name.clone()), machine.loader.clone());

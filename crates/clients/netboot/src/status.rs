@@ -67,6 +67,8 @@ pub struct MachineStatus {
     /// Whether it has reported these stages for this order. Both survive a crash of the service.
     pub is_committed: bool,
     pub is_installed: bool,
+    /// Its order needs a holder, and has none.
+    pub is_withdrawn: bool,
     pub first_seen: Option<Timestamp>,
     pub last_seen: Option<Timestamp>,
     /// How often it has begun to boot from the network.

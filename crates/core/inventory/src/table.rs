@@ -66,6 +66,22 @@ impl Table {
         Ok(table)
     }
 
+    /// Takes the names of the nodes from this column. No title does that by itself, since it would rename existing nodes.
+    pub fn use_names(&mut self, title: &str) -> Result<(), InventoryError> {
+        let titles = &self.rows[self.title_row];
+        let column = titles.cells.iter().position(|cell| cell.eq_ignore_ascii_case(title));
+        let missing = || {
+            InventoryError::new(
+                &self.file,
+                Some(titles.line),
+                format!("there is no column of names with the title `{title}`"),
+            )
+        };
+        let column = column.filter(|column| matches!(self.keys[*column], None | Some("node"))).ok_or_else(missing)?;
+        self.keys[column] = Some("node");
+        Ok(())
+    }
+
     /// Returns the machines of a group, or all, in their order, and marks their rows as used.
     pub fn select(&mut self, group: Option<&str>) -> Result<Vec<Machine>, InventoryError> {
         let failed = |line, message: String| InventoryError::new(&self.file, line, message);

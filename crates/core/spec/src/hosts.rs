@@ -101,10 +101,11 @@ fn split_port(place: &str) -> (&str, Option<&str>) {
 
 fn read_host(field: &Field<'_>, out: &mut Findings) -> Option<HostSpec> {
     let mut map = MapReader::new(field.tree, "a host", out)?;
-    let is_optional = map.get("mac").is_some() && map.get("address").is_none();
+    let has_mac = map.get("mac").is_some();
+    let is_optional = has_mac && map.get("address").is_none();
     let address: Option<String> = if is_optional { None } else { map.required("address", HINT, out) };
     let host = HostSpec {
-        node: map.field("node").and_then(|field| names::node(&field, out)),
+        node: map.field("node").and_then(|field| names::node(&field, has_mac, out)),
         user: map.optional("user", out),
         port: map.field("port").and_then(|field| values::port(&field, out)),
         key: map.optional("key", out),

@@ -32,12 +32,13 @@ pub(crate) fn prefix(field: &Field<'_>, out: &mut Findings) -> Option<GroupName>
     group(&Key { text, span: field.tree.span }, out)
 }
 
-pub(crate) fn node(field: &Field<'_>, out: &mut Findings) -> Option<NodeName> {
-    let is_numbered = |name: &NodeName| {
-        name.index().is_some_and(|number| number > 0 && NodeName::of(&name.group(), number).as_ref() == Ok(name))
-    };
+/// A physical machine may have any name.
+pub(crate) fn node(field: &Field<'_>, has_mac: bool, out: &mut Findings) -> Option<NodeName> {
     let text = text(field.tree, field.name, out)?;
-    let name = NodeName::new(text).ok().filter(is_numbered);
+    if has_mac {
+        return named("node", NodeName::new(text), field.tree.span, out);
+    }
+    let name = NodeName::new(text).ok().filter(NodeName::is_numbered);
     if name.is_none() {
         let hint = "write the name that `muster status` shows, as in `web-2`";
         let found = Diagnostic::error(codes::NAME, format!("`{text}` is not the name of a node"), hint);

@@ -64,7 +64,7 @@ pub(crate) fn reserve(groups: &mut [GroupSpec]) {
     let taken: Vec<NodeName> = groups.iter().flat_map(GroupSpec::hosts).filter_map(|host| host.node.clone()).collect();
     for group in groups {
         let own = taken.iter().filter(|node| node.group().as_str().eq_ignore_ascii_case(group.prefix().as_str()));
-        group.reserved_numbers = own.filter_map(NodeName::index).collect();
+        group.reserved_numbers = own.filter(|node| node.is_numbered()).filter_map(NodeName::index).collect();
     }
 }
 

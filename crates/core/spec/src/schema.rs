@@ -626,6 +626,10 @@ fn inventory() -> Entries {
             )
             .example(json!(["StrictHostKeyChecking"])),
         ),
+        (
+            "names",
+            text("For a table of machines: the title of the column with the names of their nodes").example("Label"),
+        ),
     ])
 }
 

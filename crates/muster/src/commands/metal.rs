@@ -1,4 +1,4 @@
-//! `muster metal`: finds physical machines, and returns diskless ones to their previous image.
+//! `muster metal`: finds physical machines, describes their BMCs, and returns diskless ones to their previous image.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::image::progress::Progress;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Find physical machines, and roll back the image of diskless ones
+/// Find physical machines, describe their BMCs, and roll back the image of diskless ones
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster metal discover --interface eno2\n  muster metal rollback @compute")]
 pub(crate) struct Args {
@@ -41,6 +41,16 @@ enum Action {
                             muster metal discover --interface eno2 --hardware --count 8   with processors, memory, disks and cards"
     )]
     Discover(Discover),
+    /// Show the model, the firmware and the abilities of a BMC, without changing anything
+    ///
+    /// The password is taken from `BMC_PASSWORD`. The output has no password and no serial number.
+    #[command(
+        after_help = "Examples:\n  muster metal bmc redfish://root@10.0.0.7\n  muster metal bmc ipmi://10.0.0.7 --json"
+    )]
+    Bmc {
+        /// As `bmc` in a cluster file; the default user is `admin`
+        address: String,
+    },
     /// Make diskless nodes take their previous image at their next reboot
     ///
     /// `muster up` then leaves out the image that was rolled back, until the file or a new build gives another one.
@@ -65,6 +75,9 @@ struct Discover {
     /// More arguments of the kernel
     #[arg(long, value_name = "TEXT", requires = "hardware", default_value = "", hide_default_value = true)]
     arguments: String,
+    /// More packages that cards or disk controllers need, separated by commas
+    #[arg(long, value_name = "PACKAGES", requires = "hardware", value_delimiter = ',')]
+    drivers: Vec<String>,
     /// End when this many machines are known
     #[arg(long, value_name = "N")]
     count: Option<usize>,
@@ -96,8 +109,16 @@ struct RolledBackNode {
     error: Option<String>,
 }
 
+/// What a BMC says about itself, by the names that its protocol has.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct BmcReport {
+    version: Version,
+    facts: std::collections::BTreeMap<String, String>,
+}
+
 documents! {
     const DOCUMENTS:
+    "metal-bmc" => BmcReport,
     "metal-discover" => DiscoveredMachines<'_>,
     "metal-rollback" => RolledBack<'_>,
 }
@@ -106,7 +127,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Files(7)),
     documents: &[DOCUMENTS],
     execution: |args| match args.action {
-        Action::Discover(_) => Execution::new(Route::Here),
+        Action::Discover(_) | Action::Bmc { .. } => Execution::new(Route::Here),
         Action::Rollback { .. } => Execution::new(Route::Change(Permission::Operate)),
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
@@ -115,8 +136,24 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match args.action {
         Action::Discover(args) => Box::pin(discover(args, context)).await,
+        Action::Bmc { address } => Box::pin(describe(&address, context)).await,
         Action::Rollback { nodes } => Box::pin(rollback(&nodes, context)).await,
     }
+}
+
+async fn describe(address: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let address = address.parse().map_err(|error| Failure::usage(error, "write `redfish://HOST` or `ipmi://HOST`"))?;
+    let password =
+        std::env::var("BMC_PASSWORD").map_err(|_| Failure::usage("the password is missing", "set BMC_PASSWORD"))?;
+    let facts = muster_provider_metal::describe_bmc(address, muster_types::Redacted::new(password)).await?;
+    if context.printer.is_text() {
+        for (key, value) in &facts {
+            context.printer.line(&one_line(&format!("{key}: {value}")));
+        }
+    } else {
+        context.printer.json(&BmcReport { version: VERSION, facts })?;
+    }
+    Ok(ExitStatus::DONE)
 }
 
 async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus, Failure> {
@@ -125,7 +162,13 @@ async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus
         let program = std::env::current_exe()?;
         let progress = Progress::new(printer);
         let hardware = args.hardware.then(|| (program.as_path(), context.paths.images(), args.arguments.clone()));
-        let request = DiscoveryRequest { interface: args.interface.clone(), hardware, proxy: args.proxy };
+        let request = DiscoveryRequest {
+            interface: args.interface.clone(),
+            hardware,
+            proxy: args.proxy,
+            drivers: &args.drivers,
+            runtime_dir: &context.paths.runtime,
+        };
         let started = Box::pin(Discovery::start(request, &|now| progress.show("debian-12", &now))).await;
         progress.finish();
         Ok(MetalListener(started?))
@@ -185,7 +228,7 @@ fn entry(machine: &Discovered) -> Vec<String> {
         comments.extend([product.clone(), format!("serial number {serial}")]);
         details.push(format!("{cpus} x {processor}, {} of memory", bytes(*memory_bytes)));
         details.extend(disks.iter().map(|disk| format!("disk {disk}")));
-        details.extend(cards.iter().map(|card| format!("card {} ({})", card.mac, card.driver)));
+        details.extend(cards.iter().map(|card| format!("card {} {} ({})", card.name, card.mac, card.driver)));
     }
     let first = format!("  - {{ mac: \"{}\" }}  # {}", machine.mac, one_line(&comments.join(", ")));
     [first].into_iter().chain(details.iter().map(|detail| format!("    # {}", one_line(detail)))).collect()

@@ -2,7 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod contract;
+mod edits;
 mod plans;
+mod rack;
+mod scripted;
 mod soaks;
 
 use std::time::Duration;

@@ -92,3 +92,33 @@ fn discovery_lists_machines_in_the_order_of_their_requests() {
         found["machines"].as_array().unwrap().iter().map(|it| format!("{} {}", it["mac"], it["firmware"])).collect();
     assert_eq!(found, [r#""52:54:00:93:01:07" "UEFI""#, r#""52:54:00:93:01:03" "BIOS""#]);
 }
+
+#[test]
+fn a_bmc_that_lists_only_other_cards_needs_a_confirmation_and_can_be_described() {
+    let pair = r#"confirmed_bmcs: { "52:54:00:93:00:07": "redfish://10.94.0.11" }"#;
+    let hosts = "hosts: [{ mac: '52:54:00:93:00:07', address: 10.93.2.1, bmc: 'redfish://10.94.0.11' }]";
+    let owner = with_hosts("--machine bmc-only", "proxy: true", hosts);
+    assert_prints(&owner.muster("up --yes --allow-destroy=db-1").exits(1), pair);
+    owner.sandbox.write("cluster.yaml", &format!("{HEAD}, proxy: true, {pair} }}\ngroups: {{ db: {{ {hosts} }} }}"));
+    owner.muster("plan").success();
+
+    let report = owner.muster("metal bmc redfish://10.94.0.11 --json").success().json();
+    assert_eq!((&report["facts"]["Cards"], &report["facts"]["Power"]), (&"52:54:00:93:00:01".into(), &"Off".into()));
+    assert_prints(&owner.muster("metal bmc ipmi://10.94.0.11").success(), "IPMI Version: 2.0");
+    assert_eq!(owner.rack.events(1), [""; 0]);
+}
+
+#[test]
+fn the_plan_shows_the_rows_of_a_table_under_the_names_on_the_labels() {
+    let owner = with_hosts("--no-redfish", "proxy: true", "hosts: { inventory: rack.csv, names: label }");
+    owner.sandbox.write("rack.csv", "Label,MAC,IP,Disk\ncn01,5254.0093.0001,10.93.2.1,smallest\n");
+    assert_prints(&owner.muster("plan").success(), "cn01: MAC 52:54:00:93:00:01, address 10.93.2.1, disk smallest");
+    owner.sandbox.write("rack.csv", "MAC\n5254.0093.0001\n");
+    assert_prints(&owner.muster("plan").exits(65), "no column of names");
+}
+
+#[test]
+fn a_kernel_without_an_installer_is_refused() {
+    let group = "metal: { diskless: true, kernel: linux }, hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1 }]";
+    assert_prints(&with_hosts("--no-redfish", "proxy: true", group).muster("plan").exits(1), "but no installer");
+}

@@ -7,10 +7,11 @@ use muster_testkit::{figure, wait_for};
 
 use super::*;
 
-const OWN_DHCP: &str = "subnet: 10.93.0.0/16, arguments: no_timer_check mitigations=off norandmaps cryptomgr.notests";
+pub(crate) const OWN_DHCP: &str =
+    "subnet: 10.93.0.0/16, arguments: no_timer_check mitigations=off norandmaps cryptomgr.notests";
 
 /// Builds the images first, since the rack has no way out.
-fn with_file(file: &str, options: &str) -> Owner {
+pub(crate) fn with_file(file: &str, options: &str) -> Owner {
     let sandbox = Sandbox::new(muster_testkit::stripped(PROGRAM, env!("CARGO_TARGET_TMPDIR"))).with_images();
     sandbox.write("cluster.yaml", file);
     sandbox.start(&["image", "build", "--file", "cluster.yaml"]).wait_within(LONGEST).success();
@@ -18,11 +19,11 @@ fn with_file(file: &str, options: &str) -> Owner {
 }
 
 impl Owner {
-    fn on(&self, node: &str, command: &str) -> Output {
+    pub(crate) fn on(&self, node: &str, command: &str) -> Output {
         self.sandbox.start(&["exec", node, "--", "sh", "-c", command]).wait_within(LONGEST)
     }
 
-    fn data_disk(&self, machine: usize) -> Vec<u8> {
+    pub(crate) fn data_disk(&self, machine: usize) -> Vec<u8> {
         fs_err::read(self.rack.file(machine, "data")).unwrap()
     }
 
@@ -124,26 +125,26 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     let file = |more: &str| {
         let settings = OWN_DHCP.replace("subnet: 10.93.0.0/16", "proxy: true");
         let hosts = host(1, "redfish", "address: 10.93.2.1");
-        format!("{HEAD}, {settings}, diskless: true }}\ngroups: {{ web: {{ hosts: [{hosts}], {more} }} }}")
+        format!("{HEAD}, {settings}, diskless: true, {more} }}\ngroups: {{ web: {{ hosts: [{hosts}] }} }}")
     };
-    let changed = file("cloud_init: { packages: [hello] }");
+    let changed = file("drivers: [firmware-ath9k-htc]");
     drop(with_file(&changed, "--no-redfish"));
     let owner = with_file(
         &file(""),
         "--site-dhcp --site-setting dhcp-host=52:54:00:93:00:01,10.93.2.1 --machine bios,tpm,memory=2048",
     );
     figure("first_boot_s", owner.muster("up").success().elapsed.as_secs());
-    let has_hello = || owner.on("web-1", "test -e /run/muster-metal/lower/usr/bin/hello").code == 0;
+    let has_firmware = || owner.on("web-1", "test -e /run/muster-metal/lower/lib/firmware/ath9k_htc").code == 0;
     owner.sandbox.write("cluster.yaml", &changed);
-    assert_prints(&owner.muster("up --yes"), "it gets a new image");
-    assert!(!has_hello());
+    assert_prints(&owner.muster("up --yes").success(), "it gets a new image");
+    assert!(!has_firmware());
     owner.muster("access rotate --yes").success();
     figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
-    assert!(has_hello());
+    assert!(has_firmware());
     owner.muster("metal rollback @web --json").success().json();
     assert_prints(&owner.muster("up --yes").success(), "was rolled back");
     owner.muster("node reboot @web --batch 1 --yes").success();
-    assert!(!has_hello());
+    assert!(!has_firmware());
     // The key in the TPM has restored its identity, so no later boot has waited for an order.
     let console = owner.rack.order("console 1");
     let keys = console.lines().filter_map(|line| line.split_once("key of this boot: ")).map(|(_, key)| key);
@@ -166,6 +167,10 @@ fn a_diskless_machine_is_installed_before_it_holds_data() {
         assert_eq!(owner.muster("plan --json").json()["summary"]["replace"], 1, "{more}");
     }
 
+    let machines = owner.sandbox.documents().at("clusters/rack/metal/machines");
+    machines
+        .update_json("52:54:00:93:00:01", |record: &mut serde_json::Value| record["progress"] = "ready".into())
+        .unwrap();
     // Version 0.3 has protected such a machine, and left it in memory.
     let state = rusqlite::Connection::open(owner.sandbox.state().join("muster.db")).unwrap();
     assert_eq!(state.execute("UPDATE node SET record = json_set(record, '$.keep', json('true'))", []), Ok(1));

@@ -20,7 +20,7 @@ pub fn listed_as(settings: &Tree) -> Option<String> {
 
 /// Hosts that are not nodes yet are identified by their settings, as in `MachineRequest::settings`.
 #[async_trait]
-pub trait ExistingHosts: Send + Sync {
+pub trait ExistingHosts: ClaimedHosts {
     /// From now on, `list` also logs in to hosts whose agent is reachable, and reports problems of the log-in.
     fn check_logins(&self);
 
@@ -116,7 +116,11 @@ pub trait ExistingHosts: Send + Sync {
 
     /// The newest generation that the reachable hosts have obeyed, whether or not their agents run.
     async fn generation(&self) -> Generation;
+}
 
+/// Hosts that can be taken over without the keys of their cluster.
+#[async_trait]
+pub trait ClaimedHosts: Send + Sync {
     /// Reads a host's claim and these files of its agent. `None` if no cluster of this name has it. Changes nothing.
     async fn inspect(&self, host: &MachineBatch, files: &[&str]) -> Result<Option<HostClaim>, ProviderError>;
 

@@ -39,8 +39,8 @@ pub use disks::{Disk, Disks};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{
-    ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, LISTED_AS_TAG, LoginAccount, PasswordKind, Recognised,
-    Remains, listed_as,
+    ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, LISTED_AS_TAG, LoginAccount,
+    PasswordKind, Recognised, Remains, listed_as,
 };
 pub use image_builder::{
     BuildProgress, BuiltImage, ImageBuilder, ImageContent, ImageContext, ImageId, ImageRequest, SetupScript,
@@ -48,7 +48,7 @@ pub use image_builder::{
 pub use muster_store::Documents;
 pub use network_boot::{
     AgentStream, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, BootServiceState, ListedMachine,
-    ListedMachines, MACHINE_KEY, NetworkBoot, WantedMachine,
+    ListedMachines, MACHINE_KEY, NetworkBoot, UNWRITTEN_TAG, WantedMachine,
 };
 pub use program::{PROGRAM_HINT, program_for, require_static};
 pub use settings::{Setting, SettingKeys, SettingKind};

@@ -10,10 +10,13 @@ use muster_doc::Tree;
 use muster_types::{MachineId, NodeName, Redacted};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{ImageContent, ProviderError};
+use crate::{ClaimedHosts, ImageContent, MachineBatch, ProviderError};
 
 /// The key under which the settings of such a machine have its entry of `hosts`. Existing hosts have `host` instead.
 pub const MACHINE_KEY: &str = "machine";
+
+/// A machine is listed with this tag while nothing has been written to its disks.
+pub const UNWRITTEN_TAG: &str = "muster.unwritten";
 
 /// What the compiler needs to know about a listed machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +46,10 @@ pub trait ListedMachines: Send + Sync {
 #[derive(Debug, Clone)]
 pub struct WantedMachine {
     pub name: NodeName,
+    /// Its group, as `ListedMachine::served_by` names it.
+    pub group: String,
+    /// The one of `NetworkBoot::equivalent_definitions` that its machine was made from.
+    pub made_from: Option<String>,
     /// The plan gives its node a new machine.
     pub is_new: bool,
     /// The run may change it.
@@ -58,6 +65,8 @@ pub struct WantedMachine {
 pub enum BootChangeKind {
     /// A blank disk gets the system.
     Install,
+    /// The same for the disk that a rule has chosen.
+    InstallOn(String),
     /// The disk with this serial number is written whatever it holds; `None`: an installer may write any disk.
     Overwrite(Option<String>),
     /// A machine that runs something else is reset.
@@ -66,6 +75,12 @@ pub enum BootChangeKind {
     Image,
     /// How the machine is booted or switched changes.
     Settings,
+    /// An unfinished boot begins again, with the settings of the file.
+    Restart,
+    /// The network of a running node changes.
+    Network,
+    /// An installed system is repaired for another network card, by a boot from the network.
+    Card,
     /// Another BMC switches a machine that is in use.
     Bmc,
     /// Another certificate of its BMC is accepted.
@@ -96,6 +111,8 @@ pub struct BootServiceReport {
     pub group: Option<String>,
     pub machines: Vec<NodeName>,
     pub state: BootServiceState,
+    /// The machines that may begin to write a disk now.
+    pub open_orders: Vec<NodeName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,6 +137,16 @@ pub trait NetworkBoot: Send + Sync {
     /// Records the new settings and images of these changes, and permits the others once, for this process. Without that,
     /// no disk with data is written and no running machine is reset.
     async fn approve(&self, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), ProviderError>;
+
+    /// The node of each entry of the file: by its MAC address, or as the successor of an entry that has left.
+    fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError>;
+
+    /// The values of `ListedMachine::definition` from which a machine gets to these settings without a new installation.
+    fn equivalent_definitions(&self, id: &MachineId, settings: Option<&Tree>, image: Option<&str>) -> Vec<String>;
+
+    /// Gives access to the installed systems of these entries. Those without a record are shut down and booted from the network, and
+    /// return to their disks by themselves.
+    async fn rescue(&self, hosts: &[MachineBatch]) -> Result<Box<dyn ClaimedHosts + '_>, ProviderError>;
 
     /// Gives the boot services what the machines need, and ends those that are no longer needed. Returns the errors of single ones.
     async fn update_services(&self) -> Vec<ProviderError>;
@@ -150,7 +177,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> AgentStream for T {}
 /// The agents of the cluster's recorded nodes, reached as an operator.
 #[async_trait]
 pub trait Agents: Send + Sync {
-    /// The node of a group with the lowest number among those that have joined.
+    /// The node of a group with the lowest number among those that have joined. A name without a number stands for itself.
     async fn first_of(&self, group: &str) -> io::Result<Option<NodeName>>;
 
     /// A connection on which both sides have authenticated, for requests to the agent's routes.

@@ -34,6 +34,7 @@ pub(crate) fn add(parts: &mut Parts) {
         .routes(When::Enrolled, service)
         .post(control::CONFIG, forward)
         .post(control::FILE, forward)
+        .post(control::HOLD, forward)
         .post(control::REMOVE_UNUSED, forward)
         .get(control::FILES, forward)
         .get(control::STATUS, forward);

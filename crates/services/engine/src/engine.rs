@@ -13,6 +13,7 @@ use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{FactInputs, Reports, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnose};
+use crate::inspect::made_from;
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preflight;
 use crate::inspect::previews::Previews;
@@ -192,6 +193,7 @@ impl Engine {
         let mut desired = desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled);
         desired.retain(|node| undone.is_none_or(|undone| undone.leaves(&node.name, &observation)));
         overrides.settle(|node| observation.is_known(node), &desired.iter().map(|node| &node.name).collect());
+        made_from::judge_listed(&desired, &mut observation, &self.config.providers);
         let settings = desired_state.vpn();
         let (vpn, agents, replies) =
             VpnPlan::with_replies(&self.config, settings.as_ref(), &desired, &mut observation).await?;
@@ -218,8 +220,9 @@ impl Engine {
             FactInputs { desired_state: &seen, desired: &desired, reports, failing: &failing, reasons: &reasons };
         let mut inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
         for node in inputs.desired.iter_mut().filter(|node| node.keep) {
-            // Such a file describes the machine that is to replace the diskless one.
-            node.keep = !self.runs_from_memory(&observation, &node.name);
+            // Such a file describes the machine that is to replace one without a system on its disk.
+            node.keep = !self.runs_from_memory(&observation, &node.name)
+                && !observation.machine(&node.name).is_some_and(made_from::is_unwritten);
         }
         let mut planned = planning::decide(&basis, inputs)?;
         let previews = if asks_health {

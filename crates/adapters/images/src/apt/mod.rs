@@ -54,7 +54,12 @@ impl AptError {
 
 impl Apt {
     /// Reads the machine's settings, or uses a mirror instead. `keys` is a folder for keys embedded in sources files.
-    pub(crate) fn of_machine(release: Release, mirror: Option<&str>, keys: &Path) -> Result<Self, AptError> {
+    pub(crate) fn of_machine(
+        release: Release,
+        mirror: Option<&str>,
+        keys: &Path,
+        with_firmware: bool,
+    ) -> Result<Self, AptError> {
         let mut found = match mirror {
             Some(url) => sources::mirror(release, url),
             None => sources::of_release(release, &own_sources().map_err(AptError::Read)?),
@@ -62,6 +67,9 @@ impl Apt {
         for source in &mut found {
             keep_key(source, keys).map_err(AptError::Key)?;
             check_keyring(source)?;
+            if with_firmware && !source.components.iter().any(|component| component == sources::FIRMWARE) {
+                source.components.push(sources::FIRMWARE.to_owned());
+            }
         }
         let acquire = acquire(&output("apt-config", &["dump"]).unwrap_or_default());
         let text = lines(&found);

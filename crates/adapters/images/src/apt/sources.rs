@@ -6,7 +6,8 @@ use crate::Release;
 
 /// Suffixes of the archive's suites after the code name. Backports are left to the user.
 const SUITES: [&str; 3] = ["", "-updates", "-security"];
-const COMPONENTS: [&str; 4] = ["main", "contrib", "non-free", "non-free-firmware"];
+pub(super) const FIRMWARE: &str = "non-free-firmware";
+const COMPONENTS: [&str; 4] = ["main", "contrib", "non-free", FIRMWARE];
 /// Supported options; the others configure indexes that are not fetched.
 const OPTIONS: [&str; 9] = [
     "signed-by",

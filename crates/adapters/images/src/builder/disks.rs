@@ -53,8 +53,8 @@ impl LocalImageBuilder {
         if let Some(record) = self.store.current(&key)?.filter(|_| !request.refresh) {
             return Ok(self.store.describe(&record, &[])?);
         }
-        Release::of_image(image).ok_or_else(|| StoreError::Unknown(image.to_owned()))?;
-        let packages = network_image::boot_packages(&network_images::drivers(request));
+        let release = Release::of_image(image).ok_or_else(|| StoreError::Unknown(image.to_owned()))?;
+        let packages = network_image::boot_packages(release, &network_images::drivers(request));
         [&packages, &request.content].into_iter().try_for_each(check_names)?;
         let _held = self.hold_with(layers).await?;
         let requested = self.requested(image, request);

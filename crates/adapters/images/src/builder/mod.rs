@@ -268,6 +268,7 @@ impl LocalImageBuilder {
                 Release::of_image(requested.image).unwrap_or_default(),
                 requested.mirror.as_deref(),
                 &cache.join("keys"),
+                matches!(product, Product::NetworkLayer(..)),
             )?,
         };
         let (lists, logs) = (cache.join("lists"), cache.join("logs"));

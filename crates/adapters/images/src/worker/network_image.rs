@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use muster_provider::ImageContent;
 use muster_sys::mount;
 
+use crate::Release;
 use crate::job::Job;
 use crate::worker::base::installed;
 use crate::worker::disk::Assembly;
@@ -16,10 +17,18 @@ use crate::worker::runner::Runner;
 
 /// The kernel with all drivers, the loaders, and the tools of the first stage and of a node that switches others.
 const PACKAGES: &str = "linux-image-amd64 firmware-linux-free initramfs-tools busybox zstd udev grub-cloud-amd64 ipxe fdisk \
-                        e2fsprogs dosfstools squashfs-tools systemd-timesyncd ipmitool tpm2-tools";
+                        e2fsprogs dosfstools squashfs-tools systemd-timesyncd ipmitool tpm2-tools efibootmgr nftables";
+/// Microcode, and the firmware of the network cards and disk controllers of servers.
+const FIRMWARE: &str = "intel-microcode amd64-microcode firmware-bnx2 firmware-bnx2x firmware-qlogic firmware-realtek \
+                        firmware-misc-nonfree";
+/// Debian 13 has moved the firmware of the driver `ice` there.
+const FIRMWARE_OF_13: &str = "firmware-intel-misc";
 /// The files below `/etc/initramfs-tools`. The same initramfs boots from the network and from the disk.
 const INITRAMFS: [(&str, &str); 3] = [
-    ("conf.d/muster", "MODULES=most\nBUSYBOX=y\nRESUME=none\nFSTYPE=ext4\n"),
+    (
+        "conf.d/muster",
+        "MODULES=most\nBUSYBOX=y\nRESUME=none\nFSTYPE=ext4\nexport IUCODE_TOOL_INITRAMFS=early IUCODE_TOOL_SCANCPUS=no AMD64UCODE_INITRAMFS=early\n",
+    ),
     (
         "hooks/muster",
         "#!/bin/sh\n[ \"$1\" != prereqs ] || exit 0\n. /usr/share/initramfs-tools/hook-functions\n\
@@ -31,8 +40,11 @@ const INITRAMFS: [(&str, &str); 3] = [
 const ASSEMBLE: &str = include_str!("network_image.sh");
 
 /// `drivers`: more packages, such as the firmware of a network card.
-pub(crate) fn boot_packages(drivers: &BTreeSet<String>) -> ImageContent {
-    ImageContent::of_packages(PACKAGES.split_whitespace().map(str::to_owned).chain(drivers.iter().cloned()).collect())
+pub(crate) fn boot_packages(release: Release, drivers: &BTreeSet<String>) -> ImageContent {
+    let own = [PACKAGES, FIRMWARE].into_iter().chain((release != Release::Debian12).then_some(FIRMWARE_OF_13));
+    ImageContent::of_packages(
+        own.flat_map(str::split_whitespace).map(str::to_owned).chain(drivers.iter().cloned()).collect(),
+    )
 }
 
 /// What the layer with the kernel depends on besides its packages.
@@ -42,7 +54,7 @@ pub(crate) fn layer_procedure() -> String {
 
 /// See `base::procedure`.
 pub(crate) fn procedure() -> String {
-    format!("{PACKAGES} {} {ASSEMBLE}", layer_procedure())
+    format!("{PACKAGES} {FIRMWARE} {} {ASSEMBLE}", layer_procedure())
 }
 
 /// Builds the layer with the kernel, which all images share.

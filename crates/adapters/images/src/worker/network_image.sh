@@ -8,6 +8,8 @@ sed -i '/^force-unsafe-io/d; s/; files are not forced.*/./' /etc/dpkg/dpkg.cfg.d
 systemctl --quiet unmask getty@tty1.service fstrim.timer dev-hugepages.mount dev-mqueue.mount sys-kernel-config.mount
 systemctl --quiet enable systemd-networkd.service
 systemctl --quiet disable ipmievd.service || true
+# Updates of the firmware come from there.
+sed -i '/non-free-firmware/!s/^deb .*/& non-free-firmware/' /etc/apt/sources.list
 # Each machine makes its own.
 rm -f /etc/ssh/ssh_host_*
 

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ipnet::{Ipv4AddrRange, Ipv4Net};
-use muster_netboot::{AddressPool, Addressing, BootConfig, BootError, BootService, InterfaceChoice, LOADERS, Stage};
-use muster_provider::{BuildProgress, ImageBuilder as _, ImageContext, ImageRequest, ProviderError};
+use muster_netboot::{AddressPool, Addressing, BootConfig, BootError, BootStatus, InterfaceChoice, Stage};
+use muster_provider::{BuildProgress, ImageContext, ImageRequest, ProviderError};
 use muster_types::{Mac, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::boot::config::{HTTP_PORT, first_stage};
+use crate::boot::config::first_stage;
 use crate::boot::link::Server;
 use crate::boot::services;
+use crate::boot::temporary::TemporaryService;
 use crate::hardware::Hardware;
 use crate::images::Images;
-use crate::messages::{DISCOVER, Facts, ServedFile};
+use crate::messages::{DISCOVER, Facts, HTTP_PORT};
 use crate::network::other_user;
 
 /// Machines get addresses from this many at the end of the subnet.
@@ -25,6 +26,10 @@ const POOL_ADDRESSES_MAX: usize = 250;
 
 pub struct DiscoveryRequest<'a> {
     pub interface: String,
+    /// Has the sockets of the services that clusters have started.
+    pub runtime_dir: &'a Path,
+    /// More packages for the first stage.
+    pub drivers: &'a [String],
     /// To read the hardware: this program, the folder of images, and more arguments of the kernel.
     pub hardware: Option<(&'a Path, ImageContext, String)>,
     /// The site's DHCP server gives the addresses.
@@ -45,11 +50,9 @@ pub struct Discovered {
     pub hardware: Option<Hardware>,
 }
 
-/// A boot service in this process.
 pub struct Discovery {
-    service: BootService,
-    counter: u64,
-    _folder: tempfile::TempDir,
+    service: TemporaryService,
+    status: BootStatus,
 }
 
 impl Discovery {
@@ -65,10 +68,17 @@ impl Discovery {
             if request.proxy { Addressing::Proxy } else { Addressing::Own { subnet, gateway: None, dns: Vec::new() } };
         let mut config =
             BootConfig { discovery: muster_netboot::Discovery::List, ..BootConfig::new(choice, addressing, HTTP_PORT) };
-        let folder = tempfile::tempdir().map_err(|error| failed(error.into()))?;
-        let service = BootService::start(folder.path()).await.map_err(failed)?;
+        let service = TemporaryService::start(&request.interface, request.runtime_dir).await.map_err(failed)?;
         if let Some((program, images, arguments)) = &request.hardware {
-            let (linux, program) = link_files(folder.path(), (program, images), arguments, progress).await?;
+            let path = muster_provider::program_for(program, "x86_64")
+                .map_err(|reason| ProviderError::permanent("discover", reason))?;
+            let settings = serde_json::json!({ "drivers": request.drivers }).to_string();
+            let settings = muster_doc::parse(&mut muster_doc::SourceMap::default(), "drivers", &settings).0;
+            let (images, image) =
+                (Images::new(program, images, None), ImageRequest { settings, ..ImageRequest::default() });
+            let (image, program) = service.load((&images, &image), &path, progress).await?;
+            let linux =
+                first_stage(&image, &program, &format!("{DISCOVER} console=tty0 console=ttyS0,115200 {arguments}"));
             let pool = if request.proxy {
                 AddressPool { first: own, last: own }
             } else {
@@ -77,15 +87,21 @@ impl Discovery {
             config.discovery = muster_netboot::Discovery::Boot { linux, pool };
             config.kept_files.insert(program.name);
         }
-        service.apply(config).await.map_err(failed)?;
-        Ok(Self { service, counter: 0, _folder: folder })
+        service.apply(&config).await.map_err(failed)?;
+        Ok(Self { service, status: BootStatus::default() })
     }
 
     /// All machines in the order of their first requests, as soon as something has changed, or after the limit.
     pub async fn next(&mut self, limit: Duration) -> Vec<Discovered> {
-        let status = self.service.status_after(self.counter, limit).await;
-        self.counter = status.counter;
-        let discovered = status.unknown.into_iter().map(|machine| Discovered {
+        let asking = async { self.service.client().await?.status_after(self.status.counter, limit).await };
+        match asking.await {
+            Ok(status) => self.status = status,
+            Err(error) => {
+                tracing::warn!("the boot service does not answer: {}", muster_stdx::chain(&error));
+                tokio::time::sleep(limit).await;
+            }
+        }
+        let discovered = self.status.unknown.iter().cloned().map(|machine| Discovered {
             mac: machine.mac,
             firmware: machine.status.firmware.map(|firmware| firmware.to_string()),
             first_seen: machine.status.first_seen,
@@ -107,34 +123,8 @@ impl Discovery {
     }
 }
 
-/// Builds the plain image if it is missing. Returns what machines boot, and the program.
-async fn link_files(
-    folder: &Path,
-    (program, images): (&Path, &ImageContext),
-    arguments: &str,
-    progress: &(dyn Fn(BuildProgress) + Send + Sync),
-) -> Result<(muster_netboot::Linux, ServedFile), ProviderError> {
-    let (images, request) = (Images::new(program, images, None), ImageRequest::default());
-    images.build_image(&request, progress).await?;
-    let found = images.current(&request)?.and_then(|image| Some((images.files(&image.id)?.folder, image)));
-    let (source, image) = found.ok_or_else(|| ProviderError::permanent("discover", "the image has been removed"))?;
-    let program = muster_provider::program_for(program, "x86_64")
-        .map_err(|reason| ProviderError::permanent("discover", reason))?;
-    let served = ServedFile::of("muster", &program).map_err(|error| failed(error.into()))?;
-    let files = [(&*image.kernel.name, "kernel"), (&*image.initrd.name, "initrd")]
-        .into_iter()
-        .chain(LOADERS.map(|name| (name, name)));
-    for (name, path) in files.map(|(name, own)| (name, source.join(own))).chain([(&*served.name, program)]) {
-        let link = muster_netboot::files_folder(folder).join(name);
-        fs_err::hard_link(&path, &link)
-            .or_else(|_| fs_err::copy(&path, &link).map(drop))
-            .map_err(|error| failed(error.into()))?;
-    }
-    Ok((first_stage(&image, &served, &format!("{DISCOVER} console=tty0 console=ttyS0,115200 {arguments}")), served))
-}
-
 /// The longest run of unused addresses near the end of the subnet.
-async fn free_pool(interface: &str, subnet: Ipv4Net) -> Result<AddressPool, ProviderError> {
+pub(crate) async fn free_pool(interface: &str, subnet: Ipv4Net) -> Result<AddressPool, ProviderError> {
     let addresses: Vec<Ipv4Addr> = Ipv4AddrRange::new(subnet.network(), subnet.broadcast())
         .rev()
         .skip(1)

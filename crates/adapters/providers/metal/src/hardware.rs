@@ -8,6 +8,12 @@ use serde::{Deserialize, Serialize};
 
 /// Smaller disks are not candidates.
 pub(crate) const DISK_BYTES_MIN: u64 = 4 << 30;
+/// Values of `disk` that choose by size.
+pub(crate) const RULES: [&str; 2] = ["smallest", "largest"];
+
+pub(crate) fn rule(name: &str) -> Option<&'static str> {
+    RULES.into_iter().find(|rule| rule.eq_ignore_ascii_case(name.trim()))
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 pub struct Hardware {
@@ -58,6 +64,11 @@ pub(crate) struct Marks {
 impl Marks {
     pub(crate) const PREFIX: &str = "muster-";
 
+    /// The start of the token, if the installation was finished.
+    pub(crate) fn token_in(mark: &str) -> Option<ClientToken> {
+        mark.strip_prefix(Self::PREFIX).filter(|token| !token.starts_with("new-")).map(ClientToken::new)
+    }
+
     pub(crate) fn of(token: &ClientToken) -> Self {
         // The name of a partition has at most 36 letters.
         let token: String = token.as_str().chars().take(24).collect();
@@ -82,22 +93,43 @@ impl fmt::Display for DiskFacts {
         let id = if self.id().is_empty() { "without a serial number" } else { self.id() };
         let content = if self.content.is_empty() { "blank" } else { &self.content };
         let model = if self.model.is_empty() { String::new() } else { format!("{}, ", self.model) };
-        let text = format!("{id} ({model}{}, {content})", ByteSize(self.bytes >> 20 << 20));
+        let wwn = if self.wwn.is_empty() || self.wwn == id { String::new() } else { format!("WWN {}, ", self.wwn) };
+        let text = format!("{id} ({wwn}{model}{}, {content})", ByteSize(self.bytes >> 20 << 20));
         write!(f, "{}", OneLine(&text))
     }
 }
 
 impl Hardware {
-    /// The disk of this name, or the only one that can hold a system. The error is a sentence with all disks.
+    /// A disk with several paths counts once.
+    fn distinct_disks(&self) -> impl Iterator<Item = &DiskFacts> {
+        let mut seen = std::collections::BTreeSet::new();
+        self.disks.iter().filter(move |disk| {
+            disk.wwn.is_empty() || seen.insert((&disk.wwn, &disk.serial, disk.bytes, &disk.content))
+        })
+    }
+
+    /// A name that only this disk has, or nothing. Volumes of one RAID controller may share a serial number.
+    pub(crate) fn id_of<'a>(&self, disk: &'a DiskFacts) -> &'a str {
+        let is_unique = |id: &&str| self.distinct_disks().filter(|other| other.is_named(id)).count() == 1;
+        [disk.serial.as_str(), &disk.wwn].into_iter().find(is_unique).unwrap_or_default()
+    }
+
+    /// The disk of this name or rule, or the only one that can hold a system. The error is a sentence with all disks.
     pub(crate) fn choose(&self, name: Option<&str>) -> Result<&DiskFacts, String> {
+        let rule = name.and_then(rule);
+        let name = name.filter(|_| rule.is_none());
         let is_candidate = |disk: &&DiskFacts| match name {
             Some(name) => disk.is_named(name),
             None => disk.bytes >= DISK_BYTES_MIN && !disk.is_removable,
         };
-        let candidates: Vec<&DiskFacts> = self.disks.iter().filter(is_candidate).collect();
+        let mut candidates: Vec<&DiskFacts> = self.distinct_disks().filter(is_candidate).collect();
+        let sizes = candidates.iter().map(|disk| disk.bytes);
+        if let Some(size) = rule.and_then(|rule| if rule == RULES[0] { sizes.min() } else { sizes.max() }) {
+            candidates.retain(|disk| disk.bytes == size);
+        }
         let problem = match (candidates.as_slice(), name) {
             ([disk], _) if disk.bytes < DISK_BYTES_MIN => format!("the disk {} is smaller than 4 GiB", disk.id()),
-            ([disk], _) if disk.id().is_empty() => "its disk has neither a serial number nor a WWN".to_owned(),
+            ([disk], _) if self.id_of(disk).is_empty() => "its disk has no serial number or WWN of its own".to_owned(),
             ([disk], _) => return Ok(disk),
             ([], Some(name)) => format!("it has no disk `{name}`"),
             ([], None) => "it has no fixed disk of at least 4 GiB".to_owned(),
@@ -119,7 +151,19 @@ mod tests {
     }
 
     fn chosen(disks: &[DiskFacts], name: Option<&str>) -> Result<String, String> {
-        Hardware { disks: disks.to_vec(), ..Hardware::default() }.choose(name).map(|disk| disk.id().to_owned())
+        let hardware = Hardware { disks: disks.to_vec(), ..Hardware::default() };
+        hardware.choose(name).map(|disk| hardware.id_of(disk).to_owned())
+    }
+
+    #[test]
+    fn volumes_with_one_serial_number_are_told_apart_and_two_paths_are_one_disk() {
+        let disks = [disk("RAID", 20, ""), disk("RAID", 10, ""), disk("RAID", 10, ""), disk("D1", 1, "")];
+        for (name, id) in [("0x5020", "0x5020"), ("Smallest", "0x5010"), ("largest", "0x5020")] {
+            assert_eq!(chosen(&disks, Some(name)).unwrap(), id);
+        }
+        assert!(chosen(&disks, None).unwrap_err().contains("RAID (WWN 0x5020"));
+        assert_eq!(chosen(&disks[1..], None).unwrap(), "RAID");
+        assert!(chosen(&[disk("S1", 10, ""), disk("S2", 10, "")], Some("smallest")).unwrap_err().contains("several"));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! What the owner and the first stage tell each other through the boot service.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -10,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::hardware::Hardware;
 
+pub(crate) const HTTP_PORT: u16 = 7382;
 /// Where a node has the program.
 pub(crate) const PROGRAM: &str = "/usr/local/lib/muster/muster";
 /// The names of the documents of a machine: `BootDocument`, `Order` for one boot, and the user data for an installer.
@@ -20,6 +22,8 @@ pub(crate) const BOOTSTRAP: &str = "bootstrap";
 pub(crate) const KEY_LINE: &str = "key of this boot: ";
 /// The kernel argument by which the first stage only reports the hardware.
 pub(crate) const DISCOVER: &str = "muster.discover";
+/// The kernel argument by which it waits for `RescueOrder`s.
+pub(crate) const RESCUE: &str = "muster.rescue";
 /// The UEFI variable with the key of a diskless machine that has no TPM.
 pub(crate) const KEY_VARIABLE: &str = "/sys/firmware/efi/efivars/MusterKey-8f1c6b52-6d0e-4a7b-9c35-2b7e5d41a9f3";
 
@@ -55,7 +59,9 @@ pub(crate) struct BootDocument {
     pub(crate) token: ClientToken,
     pub(crate) is_diskless: bool,
     pub(crate) root: ServedFile,
-    /// `None`: the site's DHCP server gives it.
+    /// See `NodeNetwork::files`.
+    pub(crate) network: BTreeMap<String, String>,
+    /// For the first stage of version 0.3. `None`: the site's DHCP server gives it.
     pub(crate) address: Option<StaticAddress>,
     /// For the kernel on the disk.
     pub(crate) arguments: String,
@@ -94,4 +100,29 @@ pub(crate) struct Order {
 pub(crate) struct DiskOrder {
     pub(crate) id: String,
     pub(crate) content: String,
+}
+
+/// Reads or replaces files of a system that Muster has installed. Encrypted like an `Order`.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct RescueOrder {
+    /// Encrypts the `RescueReply`.
+    pub(crate) key: crate::encryption::Key,
+    /// The name of the system's partition; `None`: the only such system.
+    pub(crate) mark: Option<String>,
+    pub(crate) read: Vec<String>,
+    /// Paths and contents, in this order.
+    pub(crate) write: Vec<(String, Redacted<String>)>,
+    /// The machine then boots its disk.
+    pub(crate) is_last: bool,
+}
+
+/// `None` if no disk has such a system.
+pub(crate) type RescueReply = Result<Option<FoundSystem>, String>;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct FoundSystem {
+    pub(crate) mark: String,
+    pub(crate) disk: String,
+    /// Those of `RescueOrder::read` that exist.
+    pub(crate) files: BTreeMap<String, Redacted<String>>,
 }

@@ -30,6 +30,7 @@ pub(crate) struct Metal {
     pub(crate) program: PathBuf,
     pub(crate) scope: String,
     pub(crate) folder: PathBuf,
+    pub(crate) runtime_dir: PathBuf,
     /// The cluster's settings, as in the file and as read.
     pub(crate) block: Option<Tree>,
     pub(crate) settings: Settings,
@@ -62,6 +63,7 @@ impl Metal {
             own_service: OwnService::new(program, &context.data_dir, &context.runtime_dir),
             scope: context.scope,
             folder: context.data_dir,
+            runtime_dir: context.runtime_dir,
             block: context.settings,
             documents: context.documents,
             settings,

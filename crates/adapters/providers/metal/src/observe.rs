@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_bmc::Power;
 use muster_netboot::{BootStatus, Explanation, MachineStatus, Stage};
-use muster_provider::{Diagnosis, Machine, MachineState};
+use muster_provider::{Diagnosis, Machine, MachineState, UNWRITTEN_TAG};
 use muster_types::SignedDuration;
 
 use crate::boot::link::Server;
@@ -20,6 +20,27 @@ const RECENT: SignedDuration = SignedDuration::from_secs(30);
 const BMC_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
+    let mut machine = state_of(metal, record).await;
+    if Box::pin(is_unwritten(metal, record)).await {
+        machine.tags.insert(UNWRITTEN_TAG.to_owned(), String::new());
+    }
+    machine
+}
+
+/// Whether it has no system, and none is being written.
+pub(crate) async fn is_unwritten(metal: &Metal, record: &Record) -> bool {
+    if !record.is_unfinished() || has_finished(metal, record).await {
+        return false;
+    }
+    let has_failed = |own: &MachineStatus| {
+        matches!(own.stage, Some(Stage::Failed | Stage::SentToDisk))
+            || record.attempt.age() > metal.boot_timeout(record.mode)
+    };
+    !record.has_order_to_write()
+        || last_seen(metal, record).await.is_some_and(|own| !own.is_committed || has_failed(&own))
+}
+
+async fn state_of(metal: &Metal, record: &Record) -> Machine {
     let is_up = record.attempt.is_done || !record.is_served();
     if is_up && has_agent(record.address).await {
         return record.machine(MachineState::Running, Box::pin(remark(metal, record)).await);
@@ -47,6 +68,11 @@ pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
     let is_installed = record.mode != Mode::Diskless && own.is_some_and(|own| own.is_installed);
     match stage {
         _ if is_installed => explained(record, state, &explanation),
+        _ if let Some(own) = own.filter(|own| own.is_withdrawn && stage != Some(Stage::Failed)) => {
+            let waits = record.mode == Mode::Disk && !is_late && !is_twice && own.stage >= Some(Stage::WaitingForOrder);
+            let cause = "its order has ended with the run that gave it, and nothing was written".to_owned();
+            explained(record, if waits { state } else { MachineState::Failed }, &with_remedy(cause, "run `muster up`"))
+        }
         Some(Stage::WaitingForOrder) if is_up => {
             let cause = "it has booted without its identity, and waits to be enrolled again";
             explained(record, MachineState::Failed, &with_remedy(cause.to_owned(), "run `muster up`"))

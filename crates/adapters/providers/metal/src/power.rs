@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::file::definition::BootSettings;
-use crate::file::settings::Settings;
+use crate::file::settings::{BootMode, Settings};
 
 /// After a refused password, only orders try again within this time: BMCs lock accounts.
 const REFUSAL_PAUSE: SignedDuration = SignedDuration::from_hours(1);
@@ -47,7 +47,7 @@ impl Bmcs {
     /// `None` for a machine without one.
     pub(crate) fn of(&self, boot: &BootSettings) -> Result<Option<Bmc>, ProviderError> {
         let Some(address) = &boot.bmc else { return Ok(None) };
-        let (credentials, learned) = (self.credentials(address, boot)?, self.known(address)?.learned);
+        let (credentials, learned) = (self.credentials(address, boot)?, self.learned(address, boot)?);
         let mut open = self.open.lock();
         let entry = open.entry((address.clone(), credentials.user.clone()));
         Ok(Some(entry.or_insert_with(|| Bmc::new(address.clone(), credentials, learned)).clone()))
@@ -75,8 +75,29 @@ impl Bmcs {
         result.map_err(|error| failed(&error))
     }
 
-    pub(crate) fn learned(&self, address: &BmcAddress) -> Result<Learned, ProviderError> {
-        Ok(self.known(address)?.learned)
+    pub(crate) fn learned(&self, address: &BmcAddress, boot: &BootSettings) -> Result<Learned, ProviderError> {
+        let learned = self.known(address)?.learned;
+        Ok(Learned { is_uefi: boot.boot_mode.map(|mode| mode == BootMode::Uefi).or(learned.is_uefi), ..learned })
+    }
+
+    /// The cards that the BMC lists, unless `mac` is among them or the file confirms the pair.
+    pub(crate) async fn other_cards(&self, bmc: &Bmc, mac: Mac) -> Result<Vec<Mac>, BmcError> {
+        if self.settings.confirmed_bmcs.contains(&(mac, bmc.address().clone())) {
+            return Ok(Vec::new());
+        }
+        let macs: Vec<Mac> = bmc.macs().await?.into_iter().filter_map(|mac| Mac::new(mac).ok()).collect();
+        Ok(if macs.contains(&mac) { Vec::new() } else { macs })
+    }
+
+    /// Comes before the first order to a BMC that has not yet booted this machine.
+    pub(crate) async fn require_match(&self, bmc: &Bmc, mac: Mac) -> Result<(), ProviderError> {
+        match self.other_cards(bmc, mac).await {
+            Ok(cards) if cards.is_empty() => Ok(()),
+            Ok(_) | Err(BmcError::Refused { .. } | BmcError::Unexpected { .. }) => {
+                Err(mismatch(&[(mac, bmc.address().clone())]))
+            }
+            Err(error) => self.noted(bmc, Err(error)),
+        }
     }
 
     /// Takes effect when the BMC is next opened.
@@ -102,6 +123,15 @@ pub(crate) fn failed(error: &BmcError) -> ProviderError {
     let new = if error.is_temporary() { ProviderError::temporary } else { ProviderError::permanent };
     let accept = matches!(error, BmcError::CertificateChanged { .. }).then_some("; `muster up` asks for that");
     new("use the BMC", chain(error)).hint(format!("{}{}", error.hint(), accept.unwrap_or_default()))
+}
+
+pub(crate) fn mismatch(pairs: &[(Mac, BmcAddress)]) -> ProviderError {
+    let listed = |text: fn(&(Mac, BmcAddress)) -> String| pairs.iter().map(text).collect::<Vec<_>>().join(", ");
+    let message =
+        format!("{}, and may control another server", listed(|(mac, bmc)| format!("{bmc} does not list {mac}")));
+    ProviderError::permanent("use the BMC", message).hint(format!(
+"correct `bmc` or `mac`. Some BMCs leave out cards in slots; then write under `metal`: confirmed_bmcs: {{ {} }}",
+listed(|(mac, bmc)| format!("\"{mac}\": \"{bmc}\""))))
 }
 
 /// Tries Wake-on-LAN, which nothing confirms.

@@ -5,23 +5,26 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use ipnet::Ipv4Net;
+use muster_doc::Tree;
 use muster_provider::{
-    AgentUpdate, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, Capabilities, Dialer, Finding,
-    Machine, MachineBatch, MachineRequest, MachineState, NetworkBoot, PowerOff, Properties, Provider, ProviderError,
-    Repair, Tags, WantedMachine,
+    AgentUpdate, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, Capabilities, ClaimedHosts, Dialer,
+    Finding, Machine, MachineBatch, MachineRequest, MachineState, NetworkBoot, PowerOff, Properties, Provider,
+    ProviderError, Repair, Tags, WantedMachine,
 };
 use muster_stdx::chain;
-use muster_types::{MachineId, Redacted};
+use muster_types::{MachineId, NodeName, Redacted};
 
 use crate::boot::console::{self, Recorder};
 use crate::boot::{attempt, health, services};
-use crate::file::definition::{Definition, Mode};
+use crate::file::definition::{self, Definition, Mode};
 use crate::file::installer::{Installer, Target};
 use crate::messages::PROGRAM;
 use crate::metal::Metal;
-use crate::network::DirectDialer;
+use crate::network::{DirectDialer, has_agent};
 use crate::record::{Attempt, Progress, Record};
-use crate::{claim, observe, planning, switching};
+use crate::repair::{card, takeover};
+use crate::{claim, node_network, observe, planning, switching};
 
 const CONCURRENCY_MAX: usize = 64;
 /// The self-test of a server with much memory, and a boot.
@@ -160,6 +163,19 @@ impl muster_provider::Progress for Metal {
 }
 
 impl Metal {
+    /// A node that cannot be reached stays in the plan, unless it gets the network at its next boot.
+    async fn change_network(&self, id: &MachineId, definition: &Definition) -> Result<(), ProviderError> {
+        let record = self.records.get(id)?;
+        let (old, new) = (record.network.clone().unwrap_or_default(), definition.network(record.address)?);
+        if record.progress == Progress::Ready && has_agent(record.address).await {
+            node_network::change::apply(self, &record, &old, &new).await?;
+        } else if record.mode != Mode::Diskless {
+            self.warn(&record.name, "it keeps its old network, since its agent does not answer; run `muster up` again");
+            return Ok(());
+        }
+        self.records.update(id, |record| record.network = Some(new)).map(drop)
+    }
+
     /// Carries out what an approved change means for the record of a machine that stays.
     fn change_record(
         &self,
@@ -170,13 +186,15 @@ impl Metal {
         let (definition, id) = (Definition::new(self.block.as_ref(), wanted.settings.as_ref())?, record.id());
         match kind {
             BootChangeKind::Settings | BootChangeKind::Bmc => {
+                // The next use opens the BMC with the new boot mode.
+                definition.boot.bmc.iter().try_for_each(|bmc| self.bmcs.change(bmc, |_| {}))?;
                 self.records.update(&id, |record| {
-                    let was_never_seen = record.hardware.is_none() && record.mode != Mode::Installer;
-                    if was_never_seen && record.boot.bmc != definition.boot.bmc {
-                        record.attempt = Attempt::new();
-                    }
                     record.boot = definition.boot;
                 })?;
+            }
+            BootChangeKind::Restart => {
+                let network = Some(definition.network(record.address)?);
+                self.records.update(&id, |record| (record.attempt, record.network) = (Attempt::new(), network))?;
             }
             BootChangeKind::Overwrite(None) if definition.mode == Mode::Installer => {
                 let installer =
@@ -218,19 +236,55 @@ impl NetworkBoot for Metal {
     async fn approve(&self, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), ProviderError> {
         *self.permits.lock() =
             changes.iter().filter_map(|change| Some((change.node.clone()?, change.kind.clone()))).collect();
+        let records = self.records.all()?;
         for machine in wanted {
             let definition = Definition::new(self.block.as_ref(), machine.settings.as_ref())?;
             self.reserved.lock().extend(definition.address);
-            let record =
-                self.records.of_mac(definition.mac)?.filter(|record| !machine.is_new && record.name == machine.name);
+            let record = planning::record_of(machine, &definition, &records)?.filter(|_| !machine.is_new);
+            let is_incomplete = |stored: &Record| {
+                stored.name == machine.name && (stored.network.is_none() || !stored.found_files.is_empty())
+            };
+            if let Some(record) = record.as_ref().filter(|_| records.iter().any(is_incomplete)) {
+                self.records.put(&Record { found_files: [].into(), ..record.clone() })?;
+            }
             for change in changes.iter().filter(|change| change.node.as_ref() == Some(&machine.name)) {
                 if let (BootChangeKind::Certificate, Some(bmc)) = (&change.kind, &definition.boot.bmc) {
                     self.bmcs.change(bmc, |learned| learned.certificate = None)?;
                 }
-                record.iter().try_for_each(|record| self.change_record(record, machine, &change.kind))?;
+                match (&record, &change.kind) {
+                    (Some(record), BootChangeKind::Card) => Box::pin(card::replace(self, record, &definition)).await?,
+                    (Some(record), BootChangeKind::Network) => self.change_network(&record.id(), &definition).await?,
+                    (Some(record), kind) => self.change_record(record, machine, kind)?,
+                    (None, _) => {}
+                }
             }
         }
         self.keep_images()
+    }
+
+    fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError> {
+        card::recognise(self, hosts)
+    }
+
+    fn equivalent_definitions(&self, id: &MachineId, settings: Option<&Tree>, image: Option<&str>) -> Vec<String> {
+        let (Ok(record), Ok(wanted)) = (self.records.get(id), Definition::new(self.block.as_ref(), settings)) else {
+            return Vec::new();
+        };
+
+        // Only a system on a disk is worth a repair.
+        if record.mac != wanted.mac && record.boots_from_network() {
+            return Vec::new();
+        }
+        let subnets = (0..32).map(|prefix| Some(Ipv4Net::new_assert(record.address, prefix).trunc()));
+        let subnets = [wanted.settings.subnet, None].into_iter().chain(subnets);
+        let macs = [record.first_mac(), record.mac];
+        subnets
+            .flat_map(|subnet| macs.map(|mac| definition::text(&wanted.settings, Some(mac), subnet, image)))
+            .collect()
+    }
+
+    async fn rescue(&self, hosts: &[MachineBatch]) -> Result<Box<dyn ClaimedHosts + '_>, ProviderError> {
+        Ok(Box::new(takeover::InstalledMachines::open(self, hosts).await?))
     }
 
     async fn update_services(&self) -> Vec<ProviderError> {

@@ -1,17 +1,21 @@
 //! The lasting record of each machine. BMCs keep no tags, so the records are the list of machines.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ipnet::Ipv4Net;
 use muster_provider::{Documents, ImageId, Machine, MachineState, ProviderError, Tags};
 use muster_types::{ClientToken, Mac, MachineId, NodeName, Redacted, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::file::definition::{BootSettings, Mode};
 use crate::file::installer::Installer;
+use crate::file::settings::Settings;
 use crate::hardware::Hardware;
 use crate::messages::ServedFile;
+use crate::node_network::NodeNetwork;
 
 pub(crate) const VERSION: u32 = 1;
 
@@ -19,6 +23,8 @@ pub(crate) const VERSION: u32 = 1;
 pub(crate) struct Record {
     pub(crate) version: u32,
     pub(crate) mac: Mac,
+    /// Set once its card was replaced. Its id and its document keep the first address.
+    pub(crate) first_mac: Option<Mac>,
     pub(crate) name: NodeName,
     pub(crate) token: ClientToken,
     pub(crate) tags: Tags,
@@ -26,6 +32,11 @@ pub(crate) struct Record {
     pub(crate) address: Ipv4Addr,
     pub(crate) mode: Mode,
     pub(crate) boot: BootSettings,
+    /// What its system has, or gets. `None` in records of version 0.3.
+    pub(crate) network: Option<NodeNetwork>,
+    /// What a takeover has read from its disk, until the next `up`.
+    #[serde(default)]
+    pub(crate) found_files: BTreeMap<String, Redacted<String>>,
     pub(crate) user_data: Redacted<String>,
     pub(crate) program: ServedFile,
     /// For its next boot from the network.
@@ -99,7 +110,32 @@ impl Attempt {
 impl Record {
     /// A later node on the same machine gets another id.
     pub(crate) fn id(&self) -> MachineId {
-        MachineId::new(format!("{}-{:.6}", self.mac, self.token.as_str()))
+        MachineId::new(format!("{}-{:.6}", self.first_mac(), self.token.as_str()))
+    }
+
+    pub(crate) fn first_mac(&self) -> Mac {
+        self.first_mac.unwrap_or(self.mac)
+    }
+
+    /// Whether its current attempt lets it write a disk, while a command holds that.
+    pub(crate) fn has_order_to_write(&self) -> bool {
+        self.is_unfinished()
+            && (self.attempt.consented_at.is_some() || self.mode == Mode::Disk && self.attempt.order.is_some())
+    }
+
+    /// For a record of version 0.3, what that has written. `subnet`: the one of that time, if it is known.
+    pub(crate) fn network_or_released(
+        &self,
+        settings: &Settings,
+        subnet: Option<Ipv4Net>,
+    ) -> Result<NodeNetwork, ProviderError> {
+        if self.network.is_some() || self.mode == Mode::Installer {
+            return Ok(self.network.clone().unwrap_or_default());
+        }
+        let mut released = Settings::default();
+        (released.subnet, released.proxy) = (subnet.or(settings.subnet), settings.proxy);
+        (released.gateway, released.dns) = (self.boot.gateway, self.boot.dns.clone());
+        NodeNetwork::new(&released, self.mac, self.address)
     }
 
     /// Whether its next boot is one from the network.
@@ -158,13 +194,13 @@ impl Records {
         self.documents.list()?.iter().map(|document| known(self.documents.parse(document)?)).collect()
     }
 
-    pub(crate) fn of_mac(&self, mac: Mac) -> Result<Option<Record>, ProviderError> {
+    pub(crate) fn of_first_mac(&self, mac: Mac) -> Result<Option<Record>, ProviderError> {
         self.documents.json(&mac.to_string())?.map(known).transpose()
     }
 
     pub(crate) fn find(&self, id: &MachineId) -> Result<Option<Record>, ProviderError> {
         let Some(mac) = id.as_str().split('-').next().and_then(|mac| mac.parse().ok()) else { return Ok(None) };
-        Ok(self.of_mac(mac)?.filter(|record| record.id() == *id))
+        Ok(self.of_first_mac(mac)?.filter(|record| record.id() == *id))
     }
 
     pub(crate) fn get(&self, id: &MachineId) -> Result<Record, ProviderError> {
@@ -172,7 +208,7 @@ impl Records {
     }
 
     pub(crate) fn put(&self, record: &Record) -> Result<(), ProviderError> {
-        self.documents.put_json(&record.mac.to_string(), record)?;
+        self.documents.put_json(&record.first_mac().to_string(), record)?;
         self.changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }

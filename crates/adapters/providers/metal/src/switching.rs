@@ -88,7 +88,11 @@ pub(crate) async fn reboot(metal: &Metal, record: &Record) -> Result<(), Provide
     let no_bmc =
         || ProviderError::permanent("reboot", "it does not shut down, and has no BMC").hint("restart it by hand");
     let bmc = bmc?.ok_or_else(no_bmc)?;
-    let reset = if record.boots_from_network() { bmc.boot_from(BootDevice::Network).await } else { bmc.reset().await };
+    let reset = if record.boots_from_network() {
+        bmc.boot_from(BootDevice::Network).await.map(drop)
+    } else {
+        bmc.reset().await
+    };
     metal.bmcs.noted(&bmc, reset)
 }
 
@@ -142,7 +146,12 @@ async fn power_off(metal: &Metal, record: &Record, first: &str) -> Result<(), Pr
 }
 
 /// The power stays on only if the agent has taken the order and ended: the BMC may then be that of another machine.
-async fn shut_down(metal: &Metal, record: &Record, bmc: &Bmc, is_told: bool) -> Result<Power, ProviderError> {
+pub(crate) async fn shut_down(
+    metal: &Metal,
+    record: &Record,
+    bmc: &Bmc,
+    is_told: bool,
+) -> Result<Power, ProviderError> {
     // A diskless machine has nothing to save.
     if is_told || record.mode != Mode::Diskless {
         if !is_told {
@@ -212,7 +221,7 @@ pub(crate) async fn release(metal: &Metal, record: &Record) -> Result<(), Provid
     }
     record.boot.bmc.iter().try_for_each(|bmc| metal.bmcs.forget(bmc))?;
     services::forget_head(metal, &record.name)?;
-    metal.records.remove(record.mac)?;
+    metal.records.remove(record.first_mac())?;
     fs_err::remove_file(console::file(metal, record.mac)).ok();
     // Its head may be leaving, too. Otherwise the end of the run repeats this, and reports a failure.
     if record.is_served() {

@@ -251,6 +251,18 @@ impl ExistingHosts for SshProvider {
             .unwrap_or_default()
     }
 
+    fn take_remains(&self) -> Vec<Remains> {
+        let (mut remains, restored) = (std::mem::take(&mut *self.remains.lock()), self.restored_shared.lock());
+        let paths = self.remaining_paths.lock();
+        for host in &mut remains {
+            host.changes.retain(|text| paths.get(text).is_none_or(|path| !restored.contains(path)));
+        }
+        remains
+    }
+}
+
+#[async_trait]
+impl muster_provider::ClaimedHosts for SshProvider {
     async fn inspect(&self, host: &MachineBatch, files: &[&str]) -> Result<Option<HostClaim>, ProviderError> {
         let Some(host) = self.claimed(host).await? else { return Ok(None) };
         host.read(files).await.map(Some)
@@ -262,14 +274,5 @@ impl ExistingHosts for SshProvider {
 
     async fn take_over(&self, host: &MachineBatch, handover: &Handover) -> Result<(), ProviderError> {
         self.still_claimed(host).await?.take_over(handover).await
-    }
-
-    fn take_remains(&self) -> Vec<Remains> {
-        let (mut remains, restored) = (std::mem::take(&mut *self.remains.lock()), self.restored_shared.lock());
-        let paths = self.remaining_paths.lock();
-        for host in &mut remains {
-            host.changes.retain(|text| paths.get(text).is_none_or(|path| !restored.contains(path)));
-        }
-        remains
     }
 }

@@ -1,5 +1,6 @@
 //! Rebuilds the state of a cluster from its machines. Existing hosts are taken over even if the keys are lost.
 
+mod hosts;
 mod revocations;
 mod survey;
 mod takeover;
@@ -11,10 +12,10 @@ use futures_util::future::try_join_all;
 use muster_api::KeysRequest;
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
-use muster_engine::{Adopted, Engine, owner_tag};
+use muster_engine::{Adopted, CLUSTER_TAG, Engine, owner_tag};
 use muster_failover::Catalog;
 use muster_pki::Secrets;
-use muster_provider::ExistingHosts;
+use muster_provider::{ExistingHosts, Handover};
 use muster_store::{Drained, NodeRecord};
 use muster_types::{NodeName, Redacted};
 
@@ -22,13 +23,14 @@ use crate::context::Context;
 use crate::file::{saved_files, secrets};
 use crate::gossip::GossipClient;
 use crate::lease;
-use crate::open::{EngineOptions, Opened, number_as_recorded};
+use crate::open::{EngineOptions, Opened, number_as_recorded, number_booted};
 use crate::run::services::STORED;
 use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
 use crate::state::versions;
 use crate::state::{backlog, lost_keys, rollback};
+use hosts::AllHosts;
 use survey::Survey;
 use takeover::Takeover;
 
@@ -73,7 +75,20 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
 pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Context) -> Result<Adoption, Failure> {
     let mut opened = context.look_at(compiled).await?;
     let providers = opened.providers.clone();
-    let survey = survey(&opened, compiled, context).await?;
+    let lacks_keys = opened.authority.is_none() || Unrecovered::read(&context.pki(&opened.name))?.is_under_way;
+    let hosts = if lacks_keys {
+        AllHosts::with_booted(&providers, compiled, context).await?
+    } else {
+        AllHosts::existing(&providers)
+    };
+    let mut survey = survey_of(&hosts, &opened, compiled, context).await?;
+    // The disk of a physical machine has no tags, but the CA that it trusts.
+    for host in
+        survey.claimed.iter_mut().filter(|host| hosts::is_booted(&host.listed.machine) && host.claim.tags.is_empty())
+    {
+        let ca = takeover::trusted_by(host).unwrap_or_default();
+        host.claim.tags.insert(CLUSTER_TAG.to_owned(), owner_tag(&opened.name, &ca));
+    }
     let applied = survey.applied()?;
     let tag = own_tag(&opened).await?;
     let foreign: Vec<_> =
@@ -83,12 +98,12 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     {
         survey.require_reachable()?;
     }
-    if let Some(hosts) = providers.existing_hosts().filter(|_| has_new_keys) {
+    if has_new_keys {
         let takeover = Takeover { context, opened: &opened, compiled, survey: &survey, foreign };
-        opened.authority = Some(Arc::new(Box::pin(takeover.run(hosts)).await?));
+        opened.authority = Some(Arc::new(Box::pin(takeover.run(&hosts)).await?));
     }
     let Some(tag) = own_tag(&opened).await? else {
-        if providers.existing_hosts().is_some() && !providers.are_several() {
+        if (providers.existing_hosts().is_some() || hosts.has_booted()) && !providers.are_several() {
             let message = format!("no host in {} belongs to a cluster named {}", compiled.path, opened.name);
             let hint = "check `cluster` in the file; `muster up` creates a new cluster";
             return Err(Failure::new(message, hint, muster_app::exit::ExitStatus::FAILED));
@@ -102,10 +117,20 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         if let Some(hosts) = providers.existing_hosts() {
             reconnect(&permit, &survey, &tag, hosts, context).await?;
         }
+        let booted: Vec<_> =
+            survey.claimed.iter().map(|host| &host.listed.machine).filter(|host| hosts::is_booted(host)).collect();
+        if !booted.is_empty() {
+            // An interrupted takeover may have given a machine its keys, but no record.
+            let handover = Handover { tags: [(CLUSTER_TAG.to_owned(), tag.clone())].into(), ..Handover::default() };
+            try_join_all(booted.iter().map(|host| permit.take_over(&hosts, host, &handover))).await?;
+            context.reporter.notice("Waiting for the machines to boot from their disks.");
+            try_join_all(booted.iter().map(|host| permit.reconnect(&hosts, host))).await?;
+        }
         let adopted = with_unrecorded(permit.adopt(&engine, &opened.name).await?, &opened).await?;
         if unrecorded_hosts(&opened).await?.is_empty() {
             number_as_recorded(compiled, &providers)?;
         }
+        number_booted(compiled, BTreeMap::new(), &providers)?;
         keep_drained(&opened, &adopted.nodes, context).await?;
         Box::pin(revocations::learn(&opened, &adopted.silent, context)).await?;
         let lost_secrets = recover(&permit, &engine, compiled, &applied, context).await?;
@@ -190,9 +215,16 @@ async fn own_tag(opened: &Opened) -> Result<Option<String>, Failure> {
 }
 
 async fn survey(opened: &Opened, compiled: &Compiled, context: &Context) -> Result<Survey, Failure> {
-    let (Some(hosts), Some(provider)) = (opened.hosts(context), opened.providers.existing_hosts()) else {
-        return Ok(Survey::default());
-    };
+    survey_of(&AllHosts::existing(&opened.providers), opened, compiled, context).await
+}
+
+async fn survey_of(
+    provider: &AllHosts<'_>,
+    opened: &Opened,
+    compiled: &Compiled,
+    context: &Context,
+) -> Result<Survey, Failure> {
+    let Some(hosts) = opened.hosts(context) else { return Ok(Box::pin(Survey::take(compiled, provider)).await) };
     let machines: Vec<_> = compiled.hosts().into_iter().map(|host| host.machine).collect();
     hosts.ask_password(&machines, &[]).await?;
     Ok(hosts
@@ -214,7 +246,8 @@ async fn reconnect(
     if hosts.recorded()?.is_empty() {
         survey.require_distinct()?;
     }
-    let own: Vec<_> = survey.claimed.iter().filter(|host| host.owner_tag().is_none_or(|found| found == tag)).collect();
+    let existing = survey.claimed.iter().filter(|host| !hosts::is_booted(&host.listed.machine));
+    let own: Vec<_> = existing.filter(|host| host.owner_tag().is_none_or(|found| found == tag)).collect();
     if own.iter().any(|host| host.claim.node.is_some()) {
         try_join_all(own.iter().map(|host| permit.reconnect(hosts, &host.listed.machine))).await?;
     }

@@ -7,7 +7,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::CLUSTER_TAG;
 use muster_engine::compile::{Compiled, ListedHost};
-use muster_provider::{ExistingHosts, HostClaim, ProviderError};
+use muster_provider::{ClaimedHosts, HostClaim, ProviderError};
 use muster_types::{NodeName, Redacted};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -40,7 +40,7 @@ struct JournalHead {
 }
 
 impl Survey {
-    pub(super) async fn take(compiled: &Compiled, hosts: &dyn ExistingHosts) -> Self {
+    pub(super) async fn take(compiled: &Compiled, hosts: &dyn ClaimedHosts) -> Self {
         let listed = compiled.hosts();
         let files = [BOOTSTRAP, IDENTITY, TUNNEL, GOSSIP, CATALOG, SERVICE_SECRETS, JOURNAL];
         let claims = join_all(listed.iter().map(|host| hosts.inspect(&host.machine, &files))).await;

@@ -11,12 +11,13 @@ use muster_engine::vpn::INVITED;
 use muster_engine::{CLUSTER_TAG, owner_tag};
 use muster_failover::Catalog;
 use muster_pki::{Authority, NodeKey, Secrets, new_token, open_catalog, pem_blocks, sign_catalog, token_hash};
-use muster_provider::{ExistingHosts, Handover};
+use muster_provider::{Capabilities, Handover};
 use muster_store::ClusterRecord;
 use muster_types::{MachineId, Redacted, fold_names};
 use muster_wireguard::Config;
 use serde_json::{Value, json};
 
+use super::hosts::AllHosts;
 use super::survey::{BOOTSTRAP, CATALOG, GOSSIP, Host, IDENTITY, SERVICE_SECRETS, Survey, TUNNEL};
 use crate::context::Context;
 use crate::file::secrets;
@@ -37,12 +38,12 @@ pub(super) struct Takeover<'a> {
 
 impl Takeover<'_> {
     /// Everything that cannot be read again afterwards is stored before the first host changes.
-    pub(super) async fn run(&self, hosts: &dyn ExistingHosts) -> Result<Authority, Failure> {
+    pub(super) async fn run(&self, hosts: &AllHosts<'_>) -> Result<Authority, Failure> {
         let Self { context, opened, compiled, .. } = *self;
         self.check()?;
         let catalog = self.newest_catalog()?;
         let secrets = self.readable_secrets()?;
-        self.ask(catalog.as_ref())?;
+        self.ask(catalog.as_ref(), hosts.has_booted())?;
         let engine = opened.engine("adopt", EngineOptions::default())?.engine;
         lease::take(&engine, &opened.name, context).await?;
         let permit = DirectGoal::Adopt.permit(&engine, opened, context).await?;
@@ -83,7 +84,8 @@ impl Takeover<'_> {
         let refuse = |why: &str, hint: &str| {
             Err(Failure::new(format!("no host was taken over: {why}"), hint, ExitStatus::FAILED))
         };
-        if self.opened.providers.each().any(|it| it.name() != INVITED && it.capabilities().existing_hosts.is_none()) {
+        let needs_keys = |it: Capabilities<'_>| it.existing_hosts.is_none() && it.network_boot.is_none();
+        if self.opened.providers.each().any(|it| it.name() != INVITED && needs_keys(it.capabilities())) {
             let why = "the cluster also has machines of another provider, which need the old keys";
             return refuse(
                 why,
@@ -99,7 +101,7 @@ impl Takeover<'_> {
         self.survey.require_distinct()
     }
 
-    fn ask(&self, catalog: Option<&Catalog>) -> Result<(), Failure> {
+    fn ask(&self, catalog: Option<&Catalog>, is_agreed: bool) -> Result<(), Failure> {
         let reporter = &self.context.reporter;
         for Host { listed, claim } in &self.foreign {
             let node = claim.node.as_ref().map_or("a spare", |node| node.as_str());
@@ -111,11 +113,13 @@ impl Takeover<'_> {
         if self.foreign.iter().any(|host| host.claim.files.contains_key(TUNNEL)) {
             reporter.notice("end all profiles and invitations of the VPN");
         }
-        if self.opened.providers.are_several() {
+        if self.opened.providers.each().any(|it| it.name() == INVITED) {
             reporter
                 .notice("cut off the invited machines, which keep their data; after `muster up`, invite them again");
         }
-        if self.context.confirm("Restart their agents with new keys, and refuse the previous owner from now on?")? {
+        if is_agreed
+            || self.context.confirm("Restart their agents with new keys, and refuse the previous owner from now on?")?
+        {
             return Ok(());
         }
         Err(Failure::declined("nothing was changed", "with a backup, `muster state restore` needs no restart"))
@@ -174,7 +178,7 @@ impl Takeover<'_> {
     }
 }
 
-fn trusted_by(host: &Host) -> Option<String> {
+pub(super) fn trusted_by(host: &Host) -> Option<String> {
     let rotated = host.json::<Value>(IDENTITY).ok().flatten().and_then(|it| Some(it["trusted"].as_str()?.to_owned()));
     rotated.or_else(|| Some(host.json::<Bootstrap>(BOOTSTRAP).ok()??.ca))
 }

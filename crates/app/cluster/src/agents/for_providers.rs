@@ -46,9 +46,15 @@ impl ClusterAgents {
 impl Agents for ClusterAgents {
     async fn first_of(&self, group: &str) -> io::Result<Option<NodeName>> {
         let records = self.store()?.nodes(&self.cluster).await.map_err(io::Error::other)?;
-        let joined =
-            records.into_iter().filter(|record| record.name.group().as_str() == group && record.facts.is_some());
-        Ok(joined.map(|record| record.name).min_by_key(NodeName::index))
+        let is_meant = |record: &muster_store::NodeRecord| {
+            if record.name.is_numbered() {
+                record.name.group().as_str() == group
+            } else {
+                [record.group.as_str(), record.name.as_str()].contains(&group)
+            }
+        };
+        let joined = records.into_iter().filter(|record| is_meant(record) && record.facts.is_some());
+        Ok(joined.map(|record| record.name).min_by(|a, b| muster_types::natural_order(a.as_str(), b.as_str())))
     }
 
     async fn connect(&self, node: &NodeName) -> io::Result<Box<dyn AgentStream>> {

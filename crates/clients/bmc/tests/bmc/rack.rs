@@ -49,16 +49,16 @@ async fn the_boot_device_is_set_directly_before_each_start_by_both_protocols() {
 }
 
 #[tokio::test]
-async fn a_dropped_boot_device_is_noticed_before_the_reset() {
+async fn a_dropped_boot_device_is_reported_and_the_machine_is_turned_on() {
     let rack = Rack::start("--machine bmc-only,forgets");
     let _inside = rack.network().enter();
     let (ipmi, redfish) = (of_rack("ipmi://10.94.0.11"), of_rack("redfish://10.94.0.11"));
     let results = tokio::join!(ipmi.boot_from(BootDevice::Network), redfish.boot_from(BootDevice::Network));
     assert!(
-        matches!(results, (Err(BmcError::BootDeviceNotKept { .. }), Err(BmcError::BootDeviceNotKept { .. }))),
+        matches!(results, (Ok(Some(BmcError::BootDeviceNotKept { .. })), Ok(Some(BmcError::BootDeviceNotKept { .. })))),
         "{results:?}"
     );
-    assert_eq!(rack.order("power 1"), "off");
+    assert_eq!(rack.order("power 1"), "on");
 }
 
 #[tokio::test]

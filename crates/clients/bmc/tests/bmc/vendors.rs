@@ -26,6 +26,10 @@ enum Fault {
     DropsFirstDevice,
     BusyAtFirst,
     TwoSystems,
+    /// Settings and allowed values are in resources of their own.
+    HasLinks,
+    InSelfTest,
+    RefusesPower,
     RedirectsTo(&'static str),
 }
 
@@ -39,6 +43,11 @@ struct Script {
 struct Server {
     address: String,
     script: Arc<Mutex<Script>>,
+}
+
+fn refusal(id: &str) -> Response {
+    (StatusCode::BAD_REQUEST, Json(json!({ "error": { "@Message.ExtendedInfo": [{ "MessageId": id }] } })))
+        .into_response()
 }
 
 impl Script {
@@ -60,7 +69,20 @@ impl Script {
             ("GET", "/redfish/v1/Systems" | "/redfish/v1/Systems/", _) => {
                 Json(json!({ "Members": [link(SYSTEM)] })).into_response()
             }
-            ("GET", SYSTEM, _) => {
+            ("GET", SYSTEM, Fault::HasLinks) => {
+                let actions =
+                    json!({ "#ComputerSystem.Reset": { "target": "/reset", "@Redfish.ActionInfo": "/info" } });
+                let settings = json!({ "SettingsObject": link("/settings") });
+                Json(json!({ "PowerState": "On", "Actions": actions, "@Redfish.Settings": settings })).into_response()
+            }
+            ("GET", "/info", _) => {
+                Json(json!({ "Parameters": [{ "Name": "ResetType", "AllowableValues": ["PowerCycle"] }] }))
+                    .into_response()
+            }
+            ("PATCH", SYSTEM, Fault::HasLinks) => refusal("Base.1.0.PropertyNotWritable"),
+            ("PATCH", _, Fault::InSelfTest) if earlier < 2 => refusal("iLO.2.14.UnableToModifyDuringSystemPOST"),
+            ("POST", _, Fault::RefusesPower) => refusal("Base.1.0.InsufficientPrivilege"),
+            ("GET", SYSTEM | "/settings", _) => {
                 let reset = json!({ "target": "/reset", "ResetType@Redfish.AllowableValues": ["On", "PowerCycle"] });
                 let actions = json!({ "#ComputerSystem.Reset": reset });
                 Json(json!({ "@odata.etag": "W/\"1\"", "PowerState": "On", "Boot": self.boot, "Actions": actions }))
@@ -73,7 +95,7 @@ impl Script {
                 StatusCode::BAD_REQUEST.into_response()
             }
             ("PATCH", _, Fault::DropsFirstDevice) if earlier == 0 => StatusCode::OK.into_response(),
-            ("PATCH", SYSTEM, _) => {
+            ("PATCH", SYSTEM | "/settings", _) => {
                 if self.fault == Fault::ResetsMode {
                     self.boot[MODE] = "Legacy".into();
                 }
@@ -216,4 +238,29 @@ async fn a_closed_port_is_unreachable() {
         crate::bmc(&address, "right", Learned::default()).power().await,
         Err(BmcError::Unreachable { .. })
     ));
+}
+
+#[tokio::test]
+async fn links_are_followed_and_a_self_test_is_awaited() {
+    boots_from_the_network_despite(Fault::HasLinks).await;
+    boots_from_the_network_despite(Fault::InSelfTest).await;
+}
+
+#[tokio::test]
+async fn a_boot_that_is_refused_leaves_no_boot_device() {
+    let server = Server::start(Fault::RefusesPower).await;
+    let error = server.client().boot_from(BootDevice::Network).await.unwrap_err();
+    assert!(error.to_string().contains("InsufficientPrivilege") && error.hint().contains("ipmi://"), "{error}");
+    assert_eq!(server.script.lock().boot["BootSourceOverrideEnabled"], "Disabled");
+}
+
+#[tokio::test]
+async fn a_chosen_mode_replaces_the_reported_one() {
+    let server = Server::start(Fault::None).await;
+    server.script.lock().boot[MODE] = "Legacy".into();
+    let is_uefi = server.client().other_mode().await.unwrap();
+    let bmc = crate::bmc(&server.address, "right", Learned { is_uefi, ..Learned::default() });
+    bmc.boot_from(BootDevice::Network).await.unwrap();
+    assert_eq!(server.script.lock().boot[MODE], "UEFI");
+    assert_eq!(bmc.other_mode().await.unwrap(), None);
 }

@@ -15,8 +15,8 @@ use muster_stdx::percent_encode;
 use serde::de::DeserializeOwned;
 use tokio_util::io::ReaderStream;
 
-use super::{CONFIG, FILE, FILES, REMOVE_UNUSED, STATUS, WAIT_MAX};
-use crate::{BootConfig, BootError, BootStatus, StoredFile};
+use super::{CONFIG, EXTENSION, FILE, FILES, HOLD, REMOVE_UNUSED, SEALED, STATUS, WAIT_MAX};
+use crate::{BootConfig, BootError, BootStatus, Mac, StoredFile};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Calls that move or hash images.
@@ -36,6 +36,32 @@ impl BootClient {
     pub async fn apply(&mut self, config: &BootConfig) -> Result<(), BootError> {
         let json = serde_json::to_vec(config).map_err(io::Error::from)?;
         self.call(Method::POST, CONFIG, body(json.into()), TIMEOUT).await
+    }
+
+    /// Keeps an order open until this call is dropped, or the connection fails.
+    pub async fn hold(&mut self, order: &str) -> BootError {
+        let path = format!("{HOLD}?order={}", percent_encode(order));
+        loop {
+            if let Err(error) = self.call::<()>(Method::POST, &path, body(Bytes::new()), TIMEOUT).await {
+                return error;
+            }
+        }
+    }
+
+    /// Fails for a service of version 0.3, which ignores `BootMachine::needs_holder`.
+    pub async fn require_holds(&mut self) -> Result<(), BootError> {
+        self.call(Method::POST, &format!("{HOLD}?order="), body(Bytes::new()), TIMEOUT).await
+    }
+
+    /// Also serves the machines and the discovery of this configuration, as long as the order is held.
+    pub async fn extend(&mut self, order: &str, config: &BootConfig) -> Result<(), BootError> {
+        let json = serde_json::to_vec(&(order, config)).map_err(io::Error::from)?;
+        self.call(Method::POST, EXTENSION, body(json.into()), TIMEOUT).await
+    }
+
+    /// What a machine has stored, in hexadecimal.
+    pub async fn sealed(&mut self, mac: Mac) -> Result<String, BootError> {
+        self.call(Method::GET, &format!("{SEALED}?mac={mac}"), body(Bytes::new()), TIMEOUT).await
     }
 
     pub async fn clear(&mut self) -> Result<(), BootError> {

@@ -30,6 +30,12 @@ pub const FILES: &str = "/v1/boot/files";
 pub const REMOVE_UNUSED: &str = "/v1/boot/remove-unused-files";
 /// GET; with `?after=COUNTER&wait_ms=` it waits for a change.
 pub const STATUS: &str = "/v1/boot/status";
+/// POST, with `?order=`. Answers after some seconds.
+pub const HOLD: &str = "/v1/boot/hold";
+/// POST, with an order and a `BootConfig`.
+const EXTENSION: &str = "/v1/boot/extension";
+/// GET, with `?mac=`.
+const SEALED: &str = "/v1/boot/sealed";
 
 const CONFIG_BYTES_MAX: usize = 64 << 20;
 const FILE_BYTES_MAX: u64 = 64 << 30;
@@ -47,6 +53,16 @@ struct StatusQuery {
     wait_ms: Option<u64>,
 }
 
+#[derive(Debug, Deserialize)]
+struct HoldQuery {
+    order: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct MachineQuery {
+    mac: crate::Mac,
+}
+
 pub fn control_routes(service: BootService) -> Router {
     Router::new()
         .route(CONFIG, post(put_config))
@@ -54,7 +70,31 @@ pub fn control_routes(service: BootService) -> Router {
         .route(FILES, get(list_files))
         .route(REMOVE_UNUSED, post(remove_unused_files))
         .route(STATUS, get(get_status))
+        .route(HOLD, post(hold))
+        .route(EXTENSION, post(extend).layer(axum::extract::DefaultBodyLimit::max(CONFIG_BYTES_MAX)))
+        .route(SEALED, get(get_sealed))
         .with_state(service)
+}
+
+async fn hold(State(service): State<BootService>, Query(query): Query<HoldQuery>) -> Json<()> {
+    if !query.order.is_empty() {
+        crate::holds::hold(&service.shared, &query.order).await;
+    }
+    Json(())
+}
+
+async fn extend(State(service): State<BootService>, body: bytes::Bytes) -> Result<Json<()>, BootError> {
+    let (order, config) =
+        serde_json::from_slice(&body).map_err(|_| BootError::request("it is no configuration of this version"))?;
+    service.shared.with(|state| state.extend(order, config)).map(Json)
+}
+
+async fn get_sealed(
+    State(service): State<BootService>,
+    Query(query): Query<MachineQuery>,
+) -> Result<Json<String>, BootError> {
+    let content = crate::folder::if_found(fs_err::tokio::read(service.shared.folder.sealed(query.mac)).await)?;
+    Ok(Json(hex::encode(content.unwrap_or_default())))
 }
 
 async fn put_config(State(service): State<BootService>, body: Body) -> Result<Json<()>, BootError> {

@@ -268,6 +268,21 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::an_installation"])),
     },
     Soak {
+        name: "metal-rack",
+        what: "A UEFI machine with two volumes of one serial number and an older system is installed, and its state is \
+               restored from a backup. A diskless node uses a VLAN and the head as its gateway, and both networks are \
+               edited. A node keeps its data with a new network card, and after a lost state.",
+        sources: &[PROGRAM, METAL],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["rack::"])),
+    },
+    Soak {
+        name: "metal-scripted",
+        what: "Runs the contract suite, and edits the file at each stage of a boot, with the real boot service and \
+               scripted machines. An order must end with a killed run.",
+        sources: &[PROGRAM, METAL],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["contract::", "edits::"])),
+    },
+    Soak {
         name: "metal-diskless",
         what: "A diskless machine with a TPM boots by proxyDHCP, takes a new image at a reboot, and goes back to the \
                old one.",

@@ -195,8 +195,13 @@ impl Providers {
 
     /// The same for a machine that boots from the network, and has no disk.
     pub fn diskless(&self, machine: &MachineId) -> Option<(&dyn NetworkBoot, MachineId)> {
+        self.network_boot_of(machine).filter(|(boot, id)| boot.is_diskless(id))
+    }
+
+    /// The same for any machine that its provider boots.
+    pub(crate) fn network_boot_of(&self, machine: &MachineId) -> Option<(&dyn NetworkBoot, MachineId)> {
         let at = self.locate(machine);
-        Some((at.provider.capabilities().network_boot.filter(|boot| boot.is_diskless(&at.id))?, at.id))
+        Some((at.provider.capabilities().network_boot?, at.id))
     }
 
     /// The same for fault injection.

@@ -82,7 +82,9 @@ impl SelectedProvider {
     }
 
     pub(crate) async fn wait_running(&self, id: &MachineId) -> Answer<Machine> {
-        let machine = self.provider().wait_running(&self.own_id(id)).await.map_err(|error| named(error, id))?;
+        let result = self.provider().wait_running(&self.own_id(id)).await;
+        self.log_warnings().await;
+        let machine = result.map_err(|error| named(error, id))?;
         Ok(self.all.found(self.index, machine, true))
     }
 

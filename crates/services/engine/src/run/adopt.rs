@@ -148,11 +148,16 @@ impl Engine {
             let matching = rendered.filter(|rendered| record.document.is_none() && applied == Some(&rendered.hash));
             // The next file may lack the recipe whose data is on the machine.
             let keep = record.keep || node.keep;
-            if matching.is_none() && keep == record.keep {
+            // A physical machine that was taken over has no tag with its definition.
+            let is_booted =
+                record.machine.as_ref().is_some_and(|id| self.config.providers.network_boot_of(id).is_some());
+            let machine_hash =
+                if is_booted && record.machine_hash.is_empty() { &node.machine_hash } else { &record.machine_hash };
+            if matching.is_none() && keep == record.keep && *machine_hash == record.machine_hash {
                 continue;
             }
 
-            let mut record = NodeRecord { keep, ..record.clone() };
+            let mut record = NodeRecord { keep, machine_hash: machine_hash.clone(), ..record.clone() };
             if let Some(rendered) = matching {
                 record.document = Some(Redacted::new(rendered.document));
                 record.document_hash = Some(rendered.hash);

@@ -298,7 +298,18 @@ fn stages<'n>(
     };
     let mut stages: BTreeMap<Reverse<(usize, u32)>, Vec<&NodeName>> = BTreeMap::new();
     for node in nodes {
-        let turn = node.index().filter(|_| desired.get(node).is_some_and(|node| node.recipes.one_at_a_time));
+        let position = || {
+            desired
+                .keys()
+                .zip(1..)
+                .find(|(name, _)| name.as_str() == node.as_str())
+                .map(|(_, position)| u32::MAX - position)
+        };
+        let turn = node
+            .index()
+            .filter(|_| node.is_numbered())
+            .or_else(position)
+            .filter(|_| desired.get(node).is_some_and(|node| node.recipes.one_at_a_time));
         stages.entry(Reverse((level_of(node).unwrap_or_default(), turn.unwrap_or_default()))).or_default().push(node);
     }
     stages.into_values().collect()

@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use muster_engine::{Exit, NodeOperation, NodeOrder, Providers, Refused, Rounds};
 use muster_provider::fake::FakeProvider;
 use muster_provider::{
-    Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, BootServiceState, Capabilities, Dialer, Finding,
-    Machine, MachineBatch, MachineRequest, NetworkBoot, Properties, Provider, ProviderError, Tags, WantedMachine,
+    Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, BootServiceState, Capabilities, ClaimedHosts,
+    Dialer, Finding, Machine, MachineBatch, MachineRequest, NetworkBoot, Properties, Provider, ProviderError, Tags,
+    WantedMachine,
 };
 use muster_types::{MachineId, NodeName, Redacted};
 use parking_lot::Mutex;
@@ -106,11 +107,28 @@ impl NetworkBoot for Rack {
     }
 
     async fn services(&self, _: Duration) -> Result<Vec<BootServiceReport>, ProviderError> {
-        Ok(vec![BootServiceReport { group: None, machines: vec![name("db-1")], state: self.service.lock().clone() }])
+        Ok(vec![BootServiceReport {
+            open_orders: Vec::new(),
+            group: None,
+            machines: vec![name("db-1")],
+            state: self.service.lock().clone(),
+        }])
     }
 
     async fn resume_service(&self) -> Result<(), ProviderError> {
         Ok(())
+    }
+
+    fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError> {
+        Ok(vec![None; hosts.len()])
+    }
+
+    fn equivalent_definitions(&self, _: &MachineId, _: Option<&muster_doc::Tree>, _: Option<&str>) -> Vec<String> {
+        Vec::new()
+    }
+
+    async fn rescue(&self, _: &[MachineBatch]) -> Result<Box<dyn ClaimedHosts + '_>, ProviderError> {
+        panic!("the engine takes no machine over")
     }
 
     fn remains(&self) -> Vec<String> {

@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use muster_bmc::{BootDevice, Power};
+use muster_bmc::{Bmc, BootDevice, Off, Power};
 use muster_netboot::{Explanation, Firmware, MachineStatus, Stage};
 use muster_provider::{BootChangeKind, ProviderError};
 use muster_types::{MachineId, Timestamp};
 
 use super::console::Recorder;
-use super::services;
-use crate::encryption::{encrypt_for, fingerprint};
+use super::{consent, services};
+use crate::encryption::encrypt_for;
 use crate::file::definition::Mode;
-use crate::hardware::Marks;
+use crate::hardware::{Hardware, Marks, rule};
 use crate::messages::{DiskOrder, Facts, Order};
 use crate::metal::{Metal, Wait};
 use crate::network::has_agent;
@@ -22,8 +22,6 @@ use crate::record::{Attempt, Progress, Record};
 /// Agents and BMCs report no events.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POWER_INTERVAL: Duration = Duration::from_secs(45);
-/// The first stage prints its key every second.
-const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns when the agent's port accepts connections.
 pub(crate) async fn finish(metal: &Metal, id: &MachineId) -> Result<Record, ProviderError> {
@@ -32,8 +30,13 @@ pub(crate) async fn finish(metal: &Metal, id: &MachineId) -> Result<Record, Prov
         return Ok(record);
     }
     let console = Recorder::open(metal, &record).await;
-    let mut watch = Watch { metal, record, console, since: Instant::now(), power_checked: Instant::now() };
-    let result = Box::pin(watch.run()).await;
+    let ((held, to_hold), now) = (tokio::sync::watch::channel(None), Instant::now());
+    let mut watch = Watch { metal, record, console, held, may_change_mode: false, since: now, power_checked: now };
+    let result = tokio::select! {
+    // The order is held for as long as the boot is watched.
+    result = Box::pin(watch.run()) => result,
+    never = Box::pin(consent::hold(metal, to_hold)) => match never {},
+    };
     metal.waiting_for.lock().remove(id);
     watch.console.close().await;
     result.map(|()| watch.record)
@@ -43,6 +46,9 @@ struct Watch<'a> {
     metal: &'a Metal,
     record: Record,
     console: Recorder,
+    held: tokio::sync::watch::Sender<consent::Held>,
+    /// This process has caused its first boot, in a mode that is a guess.
+    may_change_mode: bool,
     since: Instant,
     power_checked: Instant,
 }
@@ -73,6 +79,10 @@ impl Watch<'_> {
                 ))
                 .hint(hint));
             }
+            self.may_change_mode &= own.first_seen.is_none();
+            if self.may_change_mode && self.since.elapsed() > limit / 3 {
+                Box::pin(self.try_other_mode(limit / 6)).await?;
+            }
             self.check_power().await?;
             self.console.record_for(POLL_INTERVAL).await;
         }
@@ -102,10 +112,13 @@ impl Watch<'_> {
             let hint = "run `muster up` again, which asks before it resets the machine";
             return Err(failed("it is running, and the plan did not say that it is reset".to_owned()).hint(hint));
         }
+        if let Some(bmc) = bmc.as_ref().filter(|_| self.record.is_unfinished()) {
+            metal.bmcs.require_match(bmc, self.record.mac).await?;
+        }
         let runs_installer = self.record.mode == Mode::Installer && self.record.boots_from_network();
-        if runs_installer && !metal.is_permitted(&name, |kind| *kind == BootChangeKind::Overwrite(None)) {
-            let hint = format!("run `muster up --allow-destroy={name}`");
-            return Err(failed("its installer may erase any of its disks".to_owned()).hint(hint));
+        if runs_installer {
+            self.require_consent_to_installer()?;
+            self.hold_order().await?;
         }
         let (program, before) = (metal.served_program().await?, self.record.progress);
         self.change(|record| {
@@ -123,7 +136,8 @@ impl Watch<'_> {
         self.show("its BMC".to_owned());
         match &bmc {
             Some(bmc) if self.record.boots_from_network() => {
-                metal.bmcs.noted(bmc, bmc.boot_from(BootDevice::Network).await)?;
+                let is_set = self.boot_from_network(bmc).await?;
+                self.may_change_mode = is_set && self.record.is_unfinished() && self.record.boot.boot_mode.is_none();
             }
             Some(bmc) => metal.bmcs.noted(bmc, bmc.power_on().await)?,
             None => power::wake(metal.settings.interface.as_deref(), self.record.mac),
@@ -133,6 +147,70 @@ impl Watch<'_> {
         }
         (self.since, self.power_checked) = (Instant::now(), Instant::now());
         self.change(|record| record.attempt.begun_at = Some(Timestamp::now()))
+    }
+
+    /// Returns false if the BMC has only switched the power.
+    async fn boot_from_network(&self, bmc: &Bmc) -> Result<bool, ProviderError> {
+        let Some(problem) = self.metal.bmcs.noted(bmc, bmc.boot_from(BootDevice::Network).await)? else {
+            return Ok(true);
+        };
+        self.metal.warn(&self.record.name, &format!("{problem}, so the network must be first in its boot order"));
+        Ok(false)
+    }
+
+    /// In the wrong mode, the firmware may have started an older system, which gets this time to shut down.
+    async fn try_other_mode(&mut self, patience: Duration) -> Result<(), ProviderError> {
+        self.may_change_mode = false;
+        let bmcs = &self.metal.bmcs;
+        let Some(bmc) = bmcs.of(&self.record.boot)? else { return Ok(()) };
+        let Ok(Some(is_uefi)) = bmc.other_mode().await else { return Ok(()) };
+        let mode = if is_uefi { "uefi" } else { "bios" };
+        self.metal.warn(&self.record.name, &format!("it has not asked to boot, so `boot_mode: {mode}` is tried"));
+        self.show(format!("its shutdown, before it is booted with `boot_mode: {mode}`"));
+
+        bmcs.noted(&bmc, bmc.power_off(Off::Soft).await)?;
+        let mut backoff = muster_stdx::Backoff::from_millis(500, 5000).within(patience);
+        while bmcs.noted(&bmc, bmc.power().await)? == Power::On && backoff.wait().await {}
+        if self.look().await?.0.first_seen.is_some() {
+            return Ok(());
+        }
+
+        bmcs.change(bmc.address(), |learned| learned.is_uefi = Some(is_uefi))?;
+        self.boot_from_network(&bmcs.of(&self.record.boot)?.unwrap_or(bmc)).await?;
+        (self.since, self.power_checked) = (Instant::now(), Instant::now());
+        self.change(|record| record.attempt.begun_at = Some(Timestamp::now()))?;
+        self.update_service().await
+    }
+
+    fn require_consent_to_installer(&self) -> Result<(), ProviderError> {
+        let name = &self.record.name;
+        if self.metal.is_permitted(name, |kind| *kind == BootChangeKind::Overwrite(None)) {
+            return Ok(());
+        }
+        Err(failed("its installer may erase any of its disks".to_owned())
+            .hint(format!("run `muster up --allow-destroy={name}`")))
+    }
+
+    async fn hold_order(&self) -> Result<(), ProviderError> {
+        let server = services::required_server(self.metal, &self.record).await?;
+        Box::pin(consent::require_support(self.metal, &server)).await?;
+        let held = Some((server, self.record.attempt.id.clone()));
+        if *self.held.borrow() != held {
+            self.held.send_replace(held);
+        }
+        Ok(())
+    }
+
+    /// The order of an earlier run counts again only if this run's plan allows the same.
+    async fn resume_order(&mut self) -> Result<(), ProviderError> {
+        match self.record.hardware.as_ref().filter(|_| self.record.mode == Mode::Disk) {
+            Some(hardware) if Some(self.choose_disk(hardware)?.id) != self.record.disk => {
+                return self.change(|record| record.attempt = Attempt::new());
+            }
+            Some(_) => {}
+            None => self.require_consent_to_installer()?,
+        }
+        self.hold_order().await
     }
 
     /// What the boot service has seen of this attempt.
@@ -160,6 +238,9 @@ impl Watch<'_> {
             self.change(|record| (record.progress, record.installer) = (Progress::Installed, None))?;
             self.since = Instant::now();
         }
+        if own.is_withdrawn && self.held.borrow().is_none() {
+            return self.resume_order().await.map(|()| false);
+        }
         if own.stage == Some(Stage::WaitingForOrder) && own.second_boot_id.is_none() && self.record.boots_from_network()
         {
             self.give_order(own).await?;
@@ -183,7 +264,8 @@ impl Watch<'_> {
         }
         let is_first = is_recent && attempt.order.is_none();
         self.change(|record| record.hardware = Some(facts.hardware.clone()))?;
-        let disk = (self.record.mode == Mode::Disk).then(|| self.choose_disk(&facts)).transpose()?;
+        self.record.network.iter().try_for_each(|network| network.require_cards(&facts.hardware, self.record.mac))?;
+        let disk = (self.record.mode == Mode::Disk).then(|| self.choose_disk(&facts.hardware)).transpose()?;
         // Anybody can claim a MAC address, so only the boot that Muster has just caused is trusted without the console.
         if !self.is_on_console(&facts).await? {
             if !is_first {
@@ -198,6 +280,9 @@ impl Watch<'_> {
                 );
             }
             self.metal.warn(&self.record.name, &format!("only its MAC address was checked: {reason}"));
+        }
+        if disk.is_some() {
+            self.hold_order().await?;
         }
         let order = Order {
             attempt: self.record.attempt.id.clone(),
@@ -219,33 +304,31 @@ impl Watch<'_> {
     /// False if the console shows no key. Fails if it shows another one.
     async fn is_on_console(&mut self, facts: &Facts) -> Result<bool, ProviderError> {
         self.show("its key on its console".to_owned());
-        match self.console.next_fingerprint(FINGERPRINT_TIMEOUT).await {
-            Some(shown) if shown != fingerprint(&facts.key) => {
-                let message =
-                    format!("the machine that reports as {} is not the one that its BMC controls", self.record.mac);
-                Err(failed(message).hint(
-                    "check that `mac` and `bmc` belong together, and that no other machine uses this MAC address",
-                ))
-            }
-            shown => Ok(shown.is_some()),
-        }
+        self.console.shows_key(&facts.key, self.record.mac).await
     }
 
-    fn choose_disk(&self, facts: &Facts) -> Result<DiskOrder, ProviderError> {
+    fn choose_disk(&self, hardware: &Hardware) -> Result<DiskOrder, ProviderError> {
         let (name, mac) = (&self.record.name, self.record.mac);
-        let disk = facts.hardware.choose(self.record.boot.disk.as_deref()).map_err(|problem| {
-            failed(problem).hint(format!("name the disk by its serial number, as in `{{ mac: \"{mac}\", disk: SERIAL }}`, and run `muster up` again"))
+        let disk = hardware.choose(self.record.boot.disk.as_deref()).map_err(|problem| {
+            failed(problem).hint(format!("name the disk by its serial number or WWN, as in `{{ mac: \"{mac}\", disk: SERIAL }}`, and run `muster up` again"))
         })?;
-        let is_allowed =
-            |kind: &BootChangeKind| matches!(kind, BootChangeKind::Overwrite(Some(id)) if disk.is_named(id));
+        let (id, is_it) = (hardware.id_of(disk), |id: &str| hardware.choose(Some(id)) == Ok(disk));
+        let is_allowed = |kind: &BootChangeKind| matches!(kind, BootChangeKind::Overwrite(Some(id)) if is_it(id));
+        let is_planned = |kind: &BootChangeKind| is_allowed(kind) || *kind == BootChangeKind::InstallOn(id.to_owned());
+        if let Some(rule) = self.record.boot.disk.as_deref().and_then(rule)
+            && !self.metal.is_permitted(name, is_planned)
+        {
+            return Err(failed(format!("it waits, since no plan has shown its {rule} disk yet: {disk}"))
+                .hint("run `muster up` again"));
+        }
         let is_own = disk.mark == Marks::of(&self.record.token).unfinished;
         if disk.content.is_empty() || is_own || self.metal.is_permitted(name, is_allowed) {
-            return Ok(DiskOrder { id: disk.id().to_owned(), content: disk.content.clone() });
+            return Ok(DiskOrder { id: id.to_owned(), content: disk.content.clone() });
         }
         let hint = if disk.mark.is_empty() {
             ""
         } else {
-            "Muster has installed it; if its cluster's state was lost, restore a backup of the state. "
+            "Muster has installed it; if its cluster's state was lost, restore a backup, or run `muster down` and `muster state adopt --file FILE`. "
         };
         Err(failed(format!("its disk is not blank, and was not written: {disk}"))
             .hint(format!("{hint}To erase the disk, run `muster up --allow-destroy={name}`")))

@@ -14,11 +14,10 @@ use muster_types::Timestamp;
 use crate::file::definition::Mode;
 use crate::file::installer::{self, ANSWERS, JOIN};
 use crate::file::settings::Settings;
-use crate::messages::{BOOT, BOOTSTRAP, BootDocument, ORDER, ServedFile, StaticAddress};
+use crate::messages::{BOOT, BOOTSTRAP, BootDocument, HTTP_PORT, ORDER, ServedFile, StaticAddress};
 use crate::metal::Metal;
 use crate::record::{Image, Progress, Record};
 
-pub(crate) const HTTP_PORT: u16 = 7382;
 /// After a power cut, a head resets a silent machine this often.
 const WAKE_ATTEMPTS: u32 = 5;
 /// Long enough for the self-test of most servers.
@@ -65,7 +64,7 @@ fn consoles(record: &Record) -> String {
     format!("console=tty0 console={}", record.boot.console)
 }
 
-fn kernel_arguments(record: &Record) -> String {
+pub(crate) fn kernel_arguments(record: &Record) -> String {
     format!("{} {}", consoles(record), record.boot.arguments)
 }
 
@@ -79,6 +78,7 @@ pub(crate) fn machine(record: &Record) -> BootMachine {
         },
         order: record.attempt.id.clone(),
         once: record.mode != Mode::Diskless,
+        needs_holder: record.has_order_to_write(),
         committing_document: record.installer.as_ref().map(|_| ANSWERS.to_owned()),
         ..BootMachine::new(record.mac, record.name.as_str(), record.address, boot(record))
     }
@@ -98,7 +98,7 @@ pub(crate) fn config(
     records.sort_by_key(|record| (record.attempt.begun_at.unwrap_or(Timestamp::MAX), record.mac));
     for record in records {
         let mut machine =
-            BootMachine { documents: documents(metal, record), wake: wake(metal, record)?, ..machine(record) };
+            BootMachine { documents: documents(metal, record)?, wake: wake(metal, record)?, ..machine(record) };
         let mut add =
             |file: &ServedFile, source: Option<PathBuf>| files.insert(file.name.clone(), (source, file.sha256.clone()));
         add(&record.program, Some(program.clone()));
@@ -146,11 +146,11 @@ fn add_image(metal: &Metal, image: &Image, with_system: bool, files: &mut Files)
     }
 }
 
-fn documents(metal: &Metal, record: &Record) -> BTreeMap<String, Document> {
+fn documents(metal: &Metal, record: &Record) -> Result<BTreeMap<String, Document>, ProviderError> {
     let begun = record.attempt.begun_at.or(record.attempt.consented_at).unwrap_or_else(Timestamp::now);
     let until = Some(begun.checked_add(metal.boot_timeout(record.mode)).unwrap_or(Timestamp::MAX));
     let limited = |name: &str, text: &str| (name.to_owned(), Document { text: text.to_owned(), until });
-    match &record.installer {
+    Ok(match &record.installer {
         _ if !record.gets_boot_files() => BTreeMap::new(),
         Some(installer) => BTreeMap::from([
             limited(ANSWERS, installer.answers.expose()),
@@ -171,6 +171,7 @@ fn documents(metal: &Metal, record: &Record) -> BTreeMap<String, Document> {
                 is_diskless: record.mode == Mode::Diskless,
                 root: record.image.root.clone(),
                 address,
+                network: record.network_or_released(&metal.settings, None)?.files,
                 arguments: kernel_arguments(record),
             };
             let boot = Document { text: serde_json::json!(boot).to_string(), until: None };
@@ -178,7 +179,7 @@ fn documents(metal: &Metal, record: &Record) -> BTreeMap<String, Document> {
                 record.attempt.order.iter().filter(|_| !record.attempt.is_done).map(|(_, order)| limited(ORDER, order));
             order.chain([(BOOT.to_owned(), boot)]).collect()
         }
-    }
+    })
 }
 
 /// Only for a machine that should run, and only if the file lets its head have the password.
@@ -186,7 +187,7 @@ fn wake(metal: &Metal, record: &Record) -> Result<Option<Wake>, ProviderError> {
     let should_run = record.mode == Mode::Diskless && record.progress == Progress::Ready && !record.is_stopped;
     let is_wanted = should_run && record.boot.power_from_head && record.boot.boot_from.is_some();
     let Some(bmc) = record.boot.bmc.clone().filter(|_| is_wanted) else { return Ok(None) };
-    let (credentials, learned) = (metal.bmcs.credentials(&bmc, &record.boot)?, metal.bmcs.learned(&bmc)?);
+    let (credentials, learned) = (metal.bmcs.credentials(&bmc, &record.boot)?, metal.bmcs.learned(&bmc, &record.boot)?);
     let after = metal.settings.restart_time.unwrap_or(WAKE_AFTER);
     Ok(Some(Wake { bmc, credentials, learned, port: AGENT_PORT, after, attempts: WAKE_ATTEMPTS }))
 }

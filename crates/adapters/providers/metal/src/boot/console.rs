@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use muster_bmc::Console;
+use muster_provider::ProviderError;
 use muster_stdx::chain;
 use muster_types::Mac;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -16,6 +17,8 @@ use crate::record::Record;
 const FINGERPRINT_DIGITS: usize = 32;
 /// Enough for the last line with a key.
 const RECENT_BYTES_MAX: usize = 4096;
+/// The first stage prints its key every second.
+const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Recorder {
     /// Or why it cannot be read.
@@ -47,8 +50,21 @@ impl Recorder {
         sleep_until(end).await;
     }
 
+    /// False if it shows no key. Fails if it shows another one.
+    pub(crate) async fn shows_key(&mut self, key: &str, mac: Mac) -> Result<bool, ProviderError> {
+        match self.next_fingerprint(FINGERPRINT_TIMEOUT).await {
+            Some(shown) if shown != crate::encryption::fingerprint(key) => {
+                let message = format!("the machine that reports as {mac} is not the one that its BMC controls");
+                let hint =
+                    "check that `mac` and `bmc` belong together, and that no other machine uses this MAC address";
+                Err(ProviderError::permanent("boot", message).hint(hint))
+            }
+            shown => Ok(shown.is_some()),
+        }
+    }
+
     /// The fingerprint that the first stage prints next; `None` if none appears within the time.
-    pub(crate) async fn next_fingerprint(&mut self, time: Duration) -> Option<String> {
+    async fn next_fingerprint(&mut self, time: Duration) -> Option<String> {
         // What is waiting may be from an earlier boot.
         self.record_for(Duration::from_millis(100)).await;
         self.recent.clear();

@@ -69,6 +69,11 @@ impl OwnService {
 
     /// Also removes its files.
     pub(crate) async fn stop(&self) -> io::Result<()> {
+        self.end_process().await?;
+        muster_sys::user::remove_tree(&self.folder)
+    }
+
+    pub(crate) async fn end_process(&self) -> io::Result<()> {
         if let Some(process) =
             self.connect().await.ok().and_then(|stream| stream.peer_cred().ok()?.pid()).filter(|id| *id > 1)
         {
@@ -77,7 +82,7 @@ impl OwnService {
             while self.connect().await.is_ok() && backoff.wait().await {}
         }
         fs_err::remove_file(&self.socket).ok();
-        muster_sys::user::remove_tree(&self.folder)
+        Ok(())
     }
 }
 

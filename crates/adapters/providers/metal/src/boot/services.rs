@@ -11,9 +11,10 @@ use muster_provider::ProviderError;
 use muster_stdx::chain;
 use muster_types::NodeName;
 
-use super::config::{self, HTTP_PORT};
+use super::config;
 use super::link::Server;
 use crate::file::definition::Mode;
+use crate::messages::HTTP_PORT;
 use crate::metal::Metal;
 use crate::record::Record;
 
@@ -123,7 +124,7 @@ async fn end(metal: &Metal, server: &Server) -> Result<(), ProviderError> {
     let group = metal.agents().ok().filter(|_| heads.contains(node));
     let is_there = match group {
         Some(agents) => agents
-            .first_of(node.group().as_str())
+            .first_of(&if node.is_numbered() { node.group().to_string() } else { node.to_string() })
             .await
             .is_ok_and(|first| first.is_some_and(|first| first.index() <= node.index())),
         None => false,
@@ -244,7 +245,7 @@ pub(crate) fn explanation(metal: &Metal, status: &BootStatus, record: &Record) -
     )
 }
 
-fn unreachable(server: &Server, error: &io::Error) -> ProviderError {
+pub(super) fn unreachable(server: &Server, error: &io::Error) -> ProviderError {
     ProviderError::temporary("boot", format!("the boot service on {server} cannot be reached: {}", chain(error)))
         .hint("run `muster up` when it is reachable")
 }

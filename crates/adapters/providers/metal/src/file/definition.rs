@@ -2,13 +2,15 @@
 
 use std::net::Ipv4Addr;
 
+use ipnet::Ipv4Net;
 use muster_bmc::BmcAddress;
 use muster_doc::Tree;
 use muster_provider::{ListedMachine, ListedMachines, ProviderError};
 use muster_types::Mac;
 use serde::{Deserialize, Serialize};
 
-use crate::file::settings::{FILE_KEYS, Settings};
+use crate::file::settings::{BootMode, FILE_KEYS, Settings};
+use crate::node_network::NodeNetwork;
 
 /// The image of machines that an installer sets up. It provides only the loaders.
 pub(crate) const INSTALLER_IMAGE: &str = "installer";
@@ -39,6 +41,9 @@ pub(crate) struct BootSettings {
     pub(crate) gateway: Option<Ipv4Addr>,
     #[serde(default)]
     pub(crate) dns: Vec<Ipv4Addr>,
+    pub(crate) boot_mode: Option<BootMode>,
+    /// `None` in records of version 0.3.
+    pub(crate) drivers: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone)]
@@ -72,7 +77,9 @@ impl Definition {
         let boot = BootSettings {
             bmc: entry.bmc,
             bmc_user: settings.bmc_user.clone(),
-            disk: entry.disk,
+            disk: entry.disk.or_else(|| settings.disk.map(str::to_owned)),
+            boot_mode: settings.boot_mode,
+            drivers: Some(settings.drivers.clone()),
             loader: entry.loader.or_else(|| settings.loader.clone()).unwrap_or_else(|| "auto".to_owned()),
             console: settings.console.clone().unwrap_or_else(|| "ttyS0,115200".to_owned()),
             verify_console: settings.verify_console,
@@ -86,6 +93,15 @@ impl Definition {
         };
         Ok(Self { mac: entry.mac, address: entry.address, mode: Mode::of(&settings), boot, settings })
     }
+
+    /// Empty for an installer, whose template configures the network.
+    pub(crate) fn network(&self, address: Ipv4Addr) -> Result<NodeNetwork, ProviderError> {
+        if self.mode == Mode::Installer {
+            Ok(NodeNetwork::default())
+        } else {
+            NodeNetwork::new(&self.settings, self.mac, address)
+        }
+    }
 }
 
 impl BootSettings {
@@ -97,18 +113,26 @@ impl BootSettings {
     }
 }
 
+/// The value of `ListedMachine::definition`. Its hash is stored.
+pub(crate) fn text(settings: &Settings, mac: Option<Mac>, subnet: Option<Ipv4Net>, image: Option<&str>) -> String {
+    let mode = Mode::of(settings);
+    // A diskless machine takes its image at its next boot.
+    let written = (mode == Mode::Disk).then_some(image.unwrap_or(muster_images::DEBIAN_12));
+    serde_json::json!([mac, mode, written, (subnet.map(|subnet| subnet.to_string()), settings.proxy)]).to_string()
+}
+
+pub(crate) fn subnet_in(text: &str) -> Option<Ipv4Net> {
+    serde_json::from_str::<serde_json::Value>(text).ok()?[3][0].as_str()?.parse().ok()
+}
+
 pub(crate) struct Listed;
 
 impl ListedMachines for Listed {
     fn describe(&self, cluster: Option<&Tree>, settings: Option<&Tree>, image: Option<&str>) -> ListedMachine {
         let settings = Settings::merged(cluster, settings);
         let (mode, entry) = (Mode::of(&settings), settings.machine.as_ref());
-        // A diskless machine takes these at its next boot.
-        let written = (mode == Mode::Disk).then_some(image.unwrap_or(muster_images::DEBIAN_12));
-        let network = (settings.subnet.map(|subnet| subnet.to_string()), settings.proxy);
-        let definition = serde_json::json!([entry.map(|entry| entry.mac), mode, written, network]);
         ListedMachine {
-            definition: definition.to_string(),
+            definition: text(&settings, entry.map(|entry| entry.mac), settings.subnet, image),
             has_disk: mode != Mode::Diskless,
             image: (mode == Mode::Installer).then(|| INSTALLER_IMAGE.to_owned()),
             served_by: settings.boot_from,
@@ -116,7 +140,7 @@ impl ListedMachines for Listed {
                 ("udp", muster_netboot::dhcp::SERVER_PORT),
                 ("udp", muster_netboot::dhcp::PROXY_PORT),
                 ("udp", muster_netboot::tftp::PORT),
-                ("tcp", crate::boot::config::HTTP_PORT),
+                ("tcp", settings.http_port.unwrap_or(crate::messages::HTTP_PORT)),
             ],
         }
     }
@@ -134,6 +158,11 @@ mod tests {
     fn definition(group: &str, host: &str, image: Option<&str>) -> String {
         let own = tree(&format!("{{ machine: {{ mac: '52:54:00:00:00:01', {host} }}, {group} }}"));
         Listed.describe(Some(&tree("{ subnet: 10.1.1.0/24 }")), Some(&own), image).definition
+    }
+
+    #[test]
+    fn a_head_opens_the_chosen_port() {
+        assert!(Listed.describe(Some(&tree("{ http_port: 8000 }")), None, None).server_ports.contains(&("tcp", 8000)));
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl Target<'_> {
             netmask => settings.subnet.map(|subnet| subnet.netmask().to_string()).unwrap_or_default(),
             gateway => settings.gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
             dns => settings.dns.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            disk => definition.boot.disk.clone().map_or(minijinja::Value::UNDEFINED, minijinja::Value::from),
+            disk => definition.boot.disk.clone().filter(|disk| crate::hardware::rule(disk).is_none()).map_or(minijinja::Value::UNDEFINED, minijinja::Value::from),
             join => join.as_str(),
         };
         let mut environment = Environment::new();

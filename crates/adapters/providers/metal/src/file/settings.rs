@@ -9,9 +9,12 @@ use ipnet::Ipv4Net;
 use muster_bmc::BmcAddress;
 use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Span, Tree, codes};
-use muster_provider::SettingKind::{Flag, Mapping, Number, Text, Texts};
+use muster_provider::SettingKind::{Choice, Flag, Mapping, Number, Text, Texts};
 use muster_provider::{MACHINE_KEY, Setting, SettingKeys};
 use muster_types::Mac;
+use serde::{Deserialize, Serialize};
+
+use super::cards::{self, CardSettings};
 
 pub(crate) const KEYS: SettingKeys = SettingKeys {
     documented: &[
@@ -43,6 +46,22 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
             "Whether that node gets the BMC passwords, to start the machines after a power cut",
         ),
         Setting::new("loader", Text, r#""ipxe""#, "`auto`, `ipxe`, `grub`, or the path of your own build of iPXE"),
+        Setting::new("boot_mode", Choice(&["auto", "uefi", "bios"]), r#""uefi""#, "The mode that the BMC is asked for"),
+        Setting::new("disk", Choice(&["smallest", "largest"]), r#""smallest""#, "The disk of hosts that name none"),
+        Setting::new(
+            "confirmed_bmcs",
+            Mapping,
+            r#"{"52:54:00:00:00:07": "redfish://10.0.0.7"}"#,
+            "The BMC of each machine whose card it does not list",
+        ),
+        Setting::new("mtu", Number, "9000", "The MTU of the card in the boot network"),
+        Setting::new(
+            "cards",
+            Mapping,
+            r#"{"storage": {"card": "eno2", "vlan": 20, "address": "10.2.0.0/16"}}"#,
+            "Further network cards, bonds and VLANs",
+        ),
+        Setting::new("router", Flag, "false", "Whether the machines are the way out of the boot network"),
         Setting::new("console", Text, r#""ttyS1,115200""#, "The serial port that the BMC shows"),
         Setting::new("verify_console", Flag, "true", "Whether a machine is refused unless its console shows its key"),
         Setting::new("arguments", Text, r#""iommu=pt""#, "More arguments of the kernel"),
@@ -61,7 +80,8 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
 
 pub(crate) const FILE_KEYS: &[&str] = &["preseed", "kickstart", "kernel", "initrd"];
 /// A group cannot change these.
-const OF_CLUSTER: [&str; 12] = [
+const OF_CLUSTER: [&str; 13] = [
+    "confirmed_bmcs",
     "interface",
     "subnet",
     "gateway",
@@ -107,7 +127,22 @@ pub(crate) struct Settings {
     pub(crate) kickstart: Option<PathBuf>,
     pub(crate) kernel: Option<PathBuf>,
     pub(crate) initrd: Option<PathBuf>,
+    pub(crate) drivers: Vec<String>,
+    pub(crate) boot_mode: Option<BootMode>,
+    /// A rule.
+    pub(crate) disk: Option<&'static str>,
+    pub(crate) confirmed_bmcs: Vec<(Mac, BmcAddress)>,
+    pub(crate) mtu: Option<u16>,
+    pub(crate) cards: Vec<CardSettings>,
+    pub(crate) router: bool,
     pub(crate) machine: Option<Entry>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum BootMode {
+    Uefi,
+    Bios,
 }
 
 /// An entry of `hosts`.
@@ -177,7 +212,7 @@ fn read_block(block: &Tree, out: &mut Findings) -> Option<Settings> {
     let dns = given(&mut map, "dns").map(|field| field.items(true, out)).unwrap_or_default();
     let subnet =
         given(&mut map, "subnet").and_then(|field| field.parsed(codes::HOST, "write it as in `10.1.1.0/24`", out));
-    map.list::<String>("drivers", true, out);
+    let modes = [("auto", None), ("uefi", Some(BootMode::Uefi)), ("bios", Some(BootMode::Bios))];
     let mut path = |key| map.optional::<String>(key, out).map(PathBuf::from);
     let [preseed, kickstart, kernel, initrd] = ["preseed", "kickstart", "kernel", "initrd"].map(&mut path);
     let mut flag = |key| map.optional(key, out).unwrap_or(false);
@@ -185,6 +220,14 @@ fn read_block(block: &Tree, out: &mut Findings) -> Option<Settings> {
         ["proxy", "diskless", "power_from_head", "verify_console"].map(&mut flag);
     let settings = Settings {
         interface: map.optional("interface", out),
+        drivers: map.list("drivers", true, out),
+        boot_mode: given(&mut map, "boot_mode").and_then(|field| field.choice(&modes, out)).flatten(),
+        disk: given(&mut map, "disk")
+            .and_then(|field| field.choice(&crate::hardware::RULES.map(|rule| (rule, rule)), out)),
+        confirmed_bmcs: given(&mut map, "confirmed_bmcs").and_then(|field| pairs(&field, out)).unwrap_or_default(),
+        mtu: cards::mtu(&mut map, out),
+        cards: given(&mut map, "cards").and_then(|field| cards::read(field.tree, out)).unwrap_or_default(),
+        router: map.optional("router", out).unwrap_or(false),
         subnet: subnet.as_ref().map(Ipv4Net::trunc),
         gateway: given(&mut map, "gateway").and_then(|field| field.parsed(codes::HOST, ADDRESS_HINT, out)),
         dns: dns.iter().filter_map(|field| field.parsed(codes::HOST, ADDRESS_HINT, out)).collect(),
@@ -225,6 +268,15 @@ fn passwords(field: &Field<'_>, out: &mut Findings) -> Option<BTreeMap<String, S
         Some((host.text.clone(), name.text.clone()))
     };
     Some(entries.iter().filter_map(secret).collect())
+}
+
+fn pairs(field: &Field<'_>, out: &mut Findings) -> Option<Vec<(Mac, BmcAddress)>> {
+    let entries = MapReader::new(field.tree, "`confirmed_bmcs`", out)?.entries();
+    let pair = |(key, bmc): &(muster_doc::Key, Tree)| {
+        let mac = Field::new("mac", &Tree::text(key.text.clone(), key.span)).parsed(codes::HOST, Mac::HINT, out);
+        mac.zip(Field::new("bmc", bmc).parsed(codes::HOST, BMC_HINT, out))
+    };
+    Some(entries.iter().filter_map(pair).collect())
 }
 
 fn loader(map: &mut MapReader<'_>, out: &mut Findings) -> Option<String> {
@@ -298,6 +350,11 @@ mod tests {
             ("{ subnet: 10.1.1.0/24, gateway: 10.1.2.1 }", "`gateway` is outside `subnet`"),
             ("{ diskless: true, preseed: /p }", "`preseed` installs on a disk"),
             ("{ arguments: 'a; reboot' }", "`arguments` contains `;`"),
+            ("{ cards: { a: { card: eno2, vlan: 5000 } } }", "`vlan`"),
+            ("{ cards: { a: { card: 'eno 2' } } }", "name of a card"),
+            ("{ cards: { a: { card: [boot, eno2] } } }", "only a VLAN"),
+            ("{ cards: { a: { card: eno2 }, b: { card: [eno2, eno3] } } }", "`eno2` is used twice"),
+            ("{ cards: { a: { card: eno2, address: 10.2.0.7 } } }", "`address`"),
             ("{ loader: pxelinux }", "there is no loader `pxelinux`"),
             ("{ machine: { address: 10.1.1.7 } }", "`mac`"),
             ("{ machine: { mac: '52:54:00:00:00:01', address: node7 } }", "`address`"),

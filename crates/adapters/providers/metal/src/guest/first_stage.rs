@@ -13,7 +13,7 @@ use super::server::{Server, set_clock};
 use super::{FOLDER, inventory, machine_key, node_files, output, say, shell, state};
 use crate::encryption::{BootKey, derive, fingerprint};
 use crate::hardware::{Hardware, Marks};
-use crate::messages::{BOOT, BootDocument, DISCOVER, DiskOrder, Facts, KEY_LINE, ORDER, Order};
+use crate::messages::{BOOT, BootDocument, DISCOVER, DiskOrder, Facts, KEY_LINE, ORDER, Order, RESCUE};
 
 /// For the kernel, the agent and the files that a configuration writes.
 const MEMORY_BESIDES_IMAGE: u64 = 384 << 20;
@@ -43,7 +43,13 @@ pub(super) async fn run(server: &Server, root: &Path) -> io::Result<()> {
 async fn boot(server: &Server, root: &Path) -> io::Result<()> {
     let (key, hardware) = (BootKey::new()?, inventory::hardware()?);
     let mut facts = Facts { key: key.public.clone(), hardware: hardware.clone(), root: String::new() };
-    if fs_err::read_to_string("/proc/cmdline")?.split_whitespace().any(|word| word == DISCOVER) {
+    let arguments = fs_err::read_to_string("/proc/cmdline")?;
+    if arguments.split_whitespace().any(|word| word == RESCUE) {
+        *server.facts.lock() = Some(facts);
+        super::rescue::serve(server, &key).await;
+        return end(RebootMode::RB_AUTOBOOT);
+    }
+    if arguments.split_whitespace().any(|word| word == DISCOVER) {
         *server.facts.lock() = Some(facts);
         server.report(Stage::FirstStage, "").await;
         say("the hardware is reported; turning the machine off");
@@ -99,7 +105,7 @@ impl FirstStage<'_> {
         output(&mut shell(r#"mount -t tmpfs -o mode=700,size=80% muster "$folder""#))?;
         self.server.download(&self.boot.root, &PathBuf::from(FOLDER).join("root")).await?;
         output(shell(MOUNT).env("root", self.root))?;
-        node_files::write_system(self.root, &self.boot, self.server)
+        node_files::write_system(self.root, &self.boot)
     }
 
     async fn start_diskless(&self) -> io::Result<()> {

@@ -6,6 +6,19 @@ share_kernel() { for name in dev proc sys run; do mount --bind "/$name" "$1/$nam
 case $disk in *[0-9]) part=${disk}p ;; *) part=$disk ;; esac
 target=$folder/target
 
+# Puts the new system before all others, but leaves the network first if it is.
+add_boot_entry() {
+    tool mount -t efivarfs efivarfs /sys/firmware/efi/efivars || return
+    read_entries() { tool efibootmgr | sed -n "s/^$1.*/\\1/p"; }
+    own='Boot\([0-9A-F]*\). Muster'
+    for old in $(read_entries "$own"); do tool efibootmgr --quiet --bootnum "$old" --delete-bootnum; done
+    order=$(read_entries 'BootOrder: \(.*\)') current=$(read_entries 'BootCurrent: \(.*\)')
+    tool efibootmgr --quiet --create --disk "$disk" --part 2 --label Muster --loader '\EFI\debian\shimx64.efi' || return
+    new=$(read_entries "$own")
+    [ "${order%%,*}" != "$current" ] || tool efibootmgr --quiet --bootorder "$current,$new${order#"$current"}"
+    tool efibootmgr --quiet --bootnext "$new"
+}
+
 case $1 in
 partition)
     for name in dev proc sys; do mount --bind "/$name" "$root/$name"; done
@@ -44,7 +57,7 @@ loader)
         >"$target/etc/default/grub.d/muster.cfg"
     share_kernel "$target"
     chroot "$target" grub-install --target=i386-pc "$disk"
-    # The firmware finds EFI/BOOT by itself, so its boot order stays as it is.
+    # Firmware that loses or refuses the boot entry still finds EFI/BOOT.
     chroot "$target" grub-install --target=x86_64-efi --no-nvram --uefi-secure-boot --force-extra-removable
     chroot "$target" update-grub
     # With this file, Debian updates both loaders with their packages.
@@ -53,6 +66,9 @@ loader)
     sync
     tool sfdisk --quiet --no-reread --no-tell-kernel --part-label "$disk" 3 "$finished"
     sync
+    if [ -d /sys/firmware/efi ] && ! { modprobe efivarfs && add_boot_entry; }; then
+        echo "muster: the firmware has refused the boot entry; put this disk first in its boot order" >/dev/console
+    fi
     hwclock -u -w || true
     ;;
 esac

@@ -4,6 +4,7 @@ mod first_stage;
 mod inventory;
 mod machine_key;
 mod node_files;
+mod rescue;
 mod server;
 mod state;
 

@@ -1,6 +1,5 @@
 //! Writes the files that make a new root the system of one node: its name, its address, the program and its units.
 
-use std::fmt::Write as _;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -27,7 +26,7 @@ fn write(root: &Path, path: &str, text: &str) -> io::Result<()> {
 }
 
 /// All files but the user data.
-pub(super) fn write_system(root: &Path, boot: &BootDocument, server: &Server) -> io::Result<()> {
+pub(super) fn write_system(root: &Path, boot: &BootDocument) -> io::Result<()> {
     let lease = fs_err::read_to_string(LEASE)?;
     let mut lease = lease.lines();
     let (address, servers) = (lease.next().and_then(|line| line.split('/').next()), lease.nth(1).unwrap_or_default());
@@ -36,24 +35,16 @@ pub(super) fn write_system(root: &Path, boot: &BootDocument, server: &Server) ->
     write(root, "/etc/hostname", &format!("{}\n", boot.name))?;
     write(root, "/etc/hosts", &format!("{hosts}{} {}\n", address.unwrap_or("127.0.1.1"), boot.name))?;
     write(root, "/etc/resolv.conf", &servers)?;
-    write(root, "/etc/systemd/network/10-muster.network", &network(boot, server))?;
+    boot.network.iter().try_for_each(|(path, text)| write(root, path, text))?;
+    if let Some(text) = boot.network.get(crate::node_network::ROUTER_UNIT) {
+        enable(root, "muster-router.service", text)?;
+    }
     // If the hardware clock is behind at a later boot, systemd-timesyncd starts from the time of this file.
     write(root, "/var/lib/systemd/timesync/clock", "")?;
     let program = below(root, PROGRAM);
     fs_err::create_dir_all(program.parent().unwrap_or(root))?;
     fs_err::copy("/proc/self/exe", program)?;
     write_agent_unit(root)
-}
-
-/// The card is found by its address, since its name depends on the kernel.
-fn network(boot: &BootDocument, server: &Server) -> String {
-    let mut text = format!("[Match]\nPermanentMACAddress={}\n\n[Network]\n", server.mac);
-    let Some(own) = &boot.address else {
-        return text + "DHCP=ipv4\n\n[DHCPv4]\nClientIdentifier=mac\nUseHostname=no\n";
-    };
-    let gateway = own.gateway.map(|gateway| format!("Gateway={gateway}\n")).unwrap_or_default();
-    write!(text, "Address={}/{}\n{gateway}", own.address, own.prefix).expect("a string takes all text");
-    text
 }
 
 pub(super) fn write_user_data(root: &Path, user_data: &Redacted<String>) -> io::Result<()> {

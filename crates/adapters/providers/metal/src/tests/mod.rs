@@ -98,6 +98,9 @@ impl Bench {
         let record = Record {
             version: VERSION,
             mac: mac(),
+            first_mac: None,
+            network: None,
+            found_files: [].into(),
             name: node(),
             token: ClientToken::new(token),
             tags: Tags::new(),
@@ -129,8 +132,17 @@ impl Bench {
 
     async fn plan(&self, keys: &str, (is_new, may_destroy): (bool, bool)) -> Result<Vec<BootChange>, ProviderError> {
         let (settings, content) = (Some(host(keys)), ImageContent::default());
-        let wanted =
-            WantedMachine { name: node(), is_new, is_selected: true, may_destroy, image: None, content, settings };
+        let wanted = WantedMachine {
+            name: node(),
+            group: "db".to_owned(),
+            made_from: None,
+            is_new,
+            is_selected: true,
+            may_destroy,
+            image: None,
+            content,
+            settings,
+        };
         Ok(self.metal.plan(&[wanted]).await?.changes)
     }
 

@@ -47,7 +47,10 @@ async fn an_installed_machine_is_never_sent_to_the_first_stage_again() {
     let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
     let (id, disks) = (bench.claim("own", ""), [disk("S1", "", "")]);
     bench.boot(&id, &[&key], &disks).await.unwrap();
-    assert!(bench.report(&key, Stage::Committed, &disks).await);
+    while !crate::observe::last_seen(&bench.metal, &bench.metal.records.get(&id).unwrap()).await.unwrap().is_withdrawn {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(!bench.report(&key, Stage::Committed, &disks).await, "the order has ended with its run");
     assert!(bench.report(&key, Stage::Installed, &disks).await);
     // No owner has seen the end of the installation.
     tokio::time::sleep(Duration::from_millis(500)).await;

@@ -30,14 +30,14 @@ async fn an_installed_disk_is_in_the_plan_only_for_a_new_node() {
 }
 
 #[tokio::test]
-async fn an_installed_machine_keeps_its_address_and_its_routing_and_another_bmc_needs_consent() {
+async fn an_installed_machine_keeps_its_address_and_another_bmc_needs_consent() {
     let bench = Bench::new().await;
     let id = bench.claim("own", "");
     let change = |change: fn(&mut Record)| bench.metal.records.update(&id, change).unwrap();
-    change(|record| (record.progress, record.boot.dns) = (Progress::Ready, vec![Ipv4Addr::new(10, 93, 0, 2)]));
+    change(|record| (record.progress, record.boot.drivers) = (Progress::Ready, Some(vec!["old".to_owned()])));
     let changes = bench.plan("", (false, false)).await.unwrap();
     assert_eq!((changes.len(), &changes[0].kind), (1, &BootChangeKind::Settings));
-    assert_eq!(changes[0].reason, "new value of `dns`; its installed system keeps the old `dns`");
+    assert_eq!(changes[0].reason, "new value of `drivers`; its installed system keeps the old `drivers`");
     assert_eq!(bench.plan("bmc: 'redfish://10.93.1.1'", (false, false)).await.unwrap()[0].kind, BootChangeKind::Bmc);
     change(|record| record.address = Ipv4Addr::new(10, 93, 0, 9));
     assert!(bench.plan("", (false, false)).await.unwrap_err().message.contains("db-1 has 10.93.0.9"));

@@ -11,7 +11,7 @@ use muster_engine::{
 };
 use muster_pki::Secrets;
 use muster_provider::{
-    Account, ExistingHosts, Handover, MachineBatch, NetworkBoot, ProviderError, SnapshotAction, Snapshots,
+    Account, ClaimedHosts, ExistingHosts, Handover, MachineBatch, NetworkBoot, ProviderError, SnapshotAction, Snapshots,
 };
 use muster_store::{ClusterRecord, NodeRecord, StoreError};
 use muster_types::{ClusterName, KeptItem, MachineId, NodeName, Redacted};
@@ -129,14 +129,14 @@ impl Permit {
         engine.recall(compiled).await
     }
 
-    pub async fn reconnect(&self, hosts: &dyn ExistingHosts, host: &MachineBatch) -> Result<(), ProviderError> {
+    pub async fn reconnect(&self, hosts: &dyn ClaimedHosts, host: &MachineBatch) -> Result<(), ProviderError> {
         self.require(&[Adopt]);
         hosts.reconnect(host).await
     }
 
     pub async fn take_over(
         &self,
-        hosts: &dyn ExistingHosts,
+        hosts: &dyn ClaimedHosts,
         host: &MachineBatch,
         handover: &Handover,
     ) -> Result<(), ProviderError> {

@@ -34,7 +34,7 @@ impl MachineParts {
     }
 
     /// The definition of a machine that boots from the network.
-    pub(in crate::compile) fn of_listed(provider: &str, definition: &str) -> Self {
+    pub(crate) fn of_listed(provider: &str, definition: &str) -> Self {
         let mut parts = Self::default();
         part(&mut parts.before_size, "provider", Some(provider.to_owned()));
         part(&mut parts.before_size, "definition", Some(definition.to_owned()));

@@ -33,6 +33,8 @@ pub(super) struct Reference {
     pub(super) pattern: String,
     /// Names of settings, entries and encrypted files that do not matter.
     pub(super) ignore: Vec<String>,
+    /// The column of a table that has the names of the nodes.
+    pub(super) names: Option<String>,
     span: Span,
 }
 
@@ -111,9 +113,11 @@ impl Inventories {
         let file: Option<String> = map.required("inventory", "write the path of an inventory file", out);
         let pattern = map.optional::<String>("group", out).unwrap_or_else(|| ALL.to_owned());
         let ignore = map.list("ignore", true, out);
+        let names =
+            file.as_deref().filter(|file| muster_inventory::is_table(file)).and_then(|_| map.optional("names", out));
         map.finish(out);
 
-        let reference = Reference { file: file?, pattern, ignore, span };
+        let reference = Reference { file: file?, pattern, ignore, names, span };
         let (hosts, hint) = if muster_inventory::is_table(&reference.file) {
             (self.tables.select(&reference, folders.of(span)), "correct the table, and save it as CSV".to_owned())
         } else {

@@ -39,9 +39,15 @@ impl Tables {
         };
         used.reference.ignore.extend_from_slice(ignore);
 
-        let machines = used.table.select(Some(pattern.as_str()).filter(|group| *group != ALL));
+        let named = reference.names.iter().try_for_each(|title| used.table.use_names(title));
+        let machines = named.and_then(|()| used.table.select(Some(pattern.as_str()).filter(|group| *group != ALL)));
         used.has_failed |= machines.is_err();
-        machines.map_err(|error| error.to_string())
+        let mut machines = machines.map_err(|error| error.to_string())?;
+        // Another group may have asked for the names.
+        for machine in machines.iter_mut().filter(|_| reference.names.is_none()) {
+            machine.remove("node");
+        }
+        Ok(machines)
     }
 
     pub(super) fn report(&self, out: &mut Findings) {

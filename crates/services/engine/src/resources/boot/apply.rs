@@ -66,6 +66,11 @@ async fn begin(
         };
         return Err(failed(provider)(ProviderError::permanent("change the image", fault.reason).hint(fault.hint)));
     }
+    for change in changes.iter().filter(|change| change.kind == BootChangeKind::Card) {
+        let text =
+            format!("waiting while {} boots from the network for its repair, and then from its disk", change.name);
+        run.emitter.warn(None, text).await;
+    }
     run.hold.check()?;
     boot.approve(wanted, changes).await.map_err(failed(provider))
 }

@@ -63,6 +63,10 @@ fn name(service: &BootServiceReport) -> String {
 fn condition(inputs: HealthInputs<'_>, service: &BootServiceReport) -> Condition {
     let new = |state, cause: String| Condition::new(ResourceKind::Network, name(service), state, cause);
     let machines = fold(&service.machines);
+    if !service.open_orders.is_empty() {
+        let cause = format!("an open order lets {} write a disk", fold(&service.open_orders));
+        return new(HealthState::Warning, cause).with_remedy("to withdraw it, interrupt the `muster up` that gave it");
+    }
     let found = match &service.state {
         BootServiceState::Serving => return new(HealthState::Healthy, format!("it serves {machines}")),
         BootServiceState::Broken { cause, remedy } => {

@@ -8,6 +8,7 @@ use muster_types::{NodeName, ResourceKind};
 
 use super::apply::{BootOrders, failed};
 use crate::compile::DesiredNode;
+use crate::inspect::made_from::listed_definition;
 use crate::planning::prepared::Prepared;
 use crate::resources::resource::ResourcePlan;
 use crate::{EngineConfig, EngineError};
@@ -29,6 +30,8 @@ pub(super) async fn observe(
     let new: BTreeSet<&NodeName> = new.map(|action| &action.node).collect();
     let wanted = |node: &DesiredNode| WantedMachine {
         name: node.name.clone(),
+        group: if node.name.is_numbered() { node.name.group().to_string() } else { node.group.to_string() },
+        made_from: listed_definition(node, &prepared.observation, &config.providers),
         is_new: new.contains(&node.name),
         is_selected: config.policy.asks_for(&node.name),
         may_destroy: config.policy.allow_destroy.contains(&node.name),
@@ -53,12 +56,14 @@ pub(super) fn plan(config: &EngineConfig, BootObservation { wanted, differences 
 
 fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange {
     let (verb, resource, risk) = match kind {
-        BootChangeKind::Install => (ResourceVerb::Add, ResourceKind::Disk, Risk::NONE),
+        BootChangeKind::Install | BootChangeKind::InstallOn(_) => (ResourceVerb::Add, ResourceKind::Disk, Risk::NONE),
         BootChangeKind::Overwrite(_) => (ResourceVerb::Update, ResourceKind::Disk, Risk::LOSES_DATA),
-        BootChangeKind::Reset | BootChangeKind::Bmc => {
+        BootChangeKind::Reset | BootChangeKind::Bmc | BootChangeKind::Network | BootChangeKind::Card => {
             (ResourceVerb::Update, ResourceKind::Host, Risk::INTERRUPTS_WORK)
         }
-        BootChangeKind::Image | BootChangeKind::Settings => (ResourceVerb::Update, ResourceKind::Host, Risk::NONE),
+        BootChangeKind::Image | BootChangeKind::Settings | BootChangeKind::Restart => {
+            (ResourceVerb::Update, ResourceKind::Host, Risk::NONE)
+        }
         BootChangeKind::Certificate => (ResourceVerb::Update, ResourceKind::Certificate, Risk::OPENS_ACCESS),
         BootChangeKind::Service => (ResourceVerb::Add, ResourceKind::Network, Risk::NONE),
     };

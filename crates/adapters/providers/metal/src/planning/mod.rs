@@ -1,21 +1,23 @@
 //! Plans what happens to the disks, the power and the images of machines, and checks that they can boot. Changes nothing.
 
+mod checks;
+mod service;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
 use futures_util::future::try_join_all;
-use muster_bmc::{BmcError, Power};
-use muster_netboot::{Addressing, BootError, InterfaceChoice, ServerKind, SiteServer, site_setting};
+use muster_bmc::{BmcAddress, BmcError, Power};
+
 use muster_provider::{BootChange, BootChangeKind, BootPlan, MachineState, ProviderError, WantedMachine};
 use muster_stdx::chain;
 use muster_types::{Mac, fold_names};
 
-use crate::boot::link::Server;
-use crate::boot::{config, services};
-use crate::file::definition::{Definition, Mode};
+use crate::boot::config;
+use crate::file::definition::{Definition, Mode, subnet_in};
 use crate::file::installer::Target;
-use crate::hardware::Marks;
+use crate::hardware::{Marks, rule};
 use crate::metal::Metal;
 use crate::network::has_agent;
 use crate::observe;
@@ -33,13 +35,21 @@ struct Listed<'a> {
 struct Entries {
     changes: Vec<(BootChangeKind, String, String)>,
     warnings: Vec<String>,
+    /// Its BMC lists only other cards.
+    mismatch: Option<(Mac, BmcAddress)>,
 }
 
 pub(crate) async fn plan(metal: &Metal, wanted: &[WantedMachine]) -> Result<BootPlan, ProviderError> {
-    let all: Vec<Listed<'_>> = wanted.iter().map(|wanted| Listed::new(metal, wanted)).collect::<Result<_, _>>()?;
-    check_file(metal, &all)?;
+    let records = metal.records.all()?;
+    let all: Vec<Listed<'_>> =
+        wanted.iter().map(|wanted| Listed::new(metal, wanted, &records)).collect::<Result<_, _>>()?;
+    checks::check_file(metal, &all)?;
     let selected: Vec<&Listed<'_>> = all.iter().filter(|listed| listed.wanted.is_selected).collect();
     let entries = try_join_all(selected.iter().map(|listed| Box::pin(listed.entries(metal, &all)))).await?;
+    let mismatches: Vec<_> = entries.iter().filter_map(|entries| entries.mismatch.clone()).collect();
+    if !mismatches.is_empty() {
+        return Err(crate::power::mismatch(&mismatches));
+    }
     let (mut plan, mut warnings) = (BootPlan::default(), BTreeMap::<String, Vec<&str>>::new());
     for (listed, entries) in selected.iter().zip(entries) {
         let node = Some(listed.wanted.name.clone());
@@ -57,67 +67,36 @@ pub(crate) async fn plan(metal: &Metal, wanted: &[WantedMachine]) -> Result<Boot
         groups.entry(listed.definition.boot.boot_from.as_deref()).or_default().push(listed);
     }
     for (group, machines) in groups {
-        Box::pin(plan_service(metal, group, (&machines, &all), &mut plan)).await?;
+        Box::pin(service::plan_service(metal, group, (&machines, &all), &mut plan)).await?;
     }
     Ok(plan)
+}
+
+/// The record of a machine of the file, with the parts that version 0.3 has not stored. For a new node, that of its predecessor.
+pub(crate) fn record_of(
+    wanted: &WantedMachine,
+    definition: &Definition,
+    records: &[Record],
+) -> Result<Option<Record>, ProviderError> {
+    let is_own = |record: &&Record| {
+        let is_same = record.mac == definition.mac;
+        if wanted.is_new { is_same } else { record.name == wanted.name && (is_same || wanted.made_from.is_some()) }
+    };
+    let Some(mut record) = records.iter().find(is_own).cloned() else { return Ok(None) };
+    record.network =
+        Some(record.network_or_released(&definition.settings, wanted.made_from.as_deref().and_then(subnet_in))?);
+    record.boot.drivers.get_or_insert_with(|| definition.settings.drivers.clone());
+    Ok(Some(record))
 }
 
 fn refused(message: String, hint: &str) -> ProviderError {
     ProviderError::permanent("plan", message).hint(hint)
 }
 
-fn check_file(metal: &Metal, all: &[Listed<'_>]) -> Result<(), ProviderError> {
-    let (mut seen, recorded) = (BTreeMap::new(), metal.records.all()?);
-    for listed @ Listed { wanted: WantedMachine { name, .. }, definition, .. } in all {
-        let addresses = [Some(definition.mac.to_string()), definition.address.map(|address| address.to_string())];
-        for value in addresses.into_iter().chain([definition.boot.bmc.as_ref().map(ToString::to_string)]).flatten() {
-            if let Some(other) = seen.insert(value.clone(), name) {
-                return Err(refused(format!("{other} and {name} both have {value}"), "correct one of the two entries"));
-            }
-        }
-        if let Some(own) = listed.own().filter(|own| definition.address.is_some_and(|address| address != own.address)) {
-            let hint = format!("write that as its `address`, or set it up anew with `muster node replace {name}`");
-            return Err(refused(format!("{name} has {}, and nodes keep their addresses", own.address), &hint));
-        }
-        let stays = |record: &&Record| {
-            record.mac != definition.mac && all.iter().any(|other| other.own().is_some_and(|own| own.mac == record.mac))
-        };
-        if let Some(other) = recorded.iter().filter(stays).find(|record| Some(record.address) == definition.address) {
-            return Err(refused(
-                format!("{name} cannot have {}, since {} has it", other.address, other.name),
-                "choose another address",
-            ));
-        }
-        match (config::addressing(&metal.settings)?, definition.address) {
-            (Addressing::Proxy, None) => {
-                let hint = "reserve an address for it at the site's DHCP server, and write that as `address` next to its `mac`";
-                return Err(refused(format!("{name} needs an address, since nodes must keep theirs"), hint));
-            }
-            (Addressing::Own { subnet, gateway, .. }, Some(address))
-                if address <= subnet.network() || address >= subnet.broadcast() || gateway == Some(address) =>
-            {
-                return Err(refused(
-                    format!("{address} of {name} is no address for a machine in {subnet}"),
-                    "correct `address`",
-                ));
-            }
-            _ => {}
-        }
-        let is_diskless = |other: &Listed<'_>| other.definition.mode == Mode::Diskless;
-        let mut heads =
-            all.iter().filter(|other| definition.boot.boot_from.as_deref() == Some(other.wanted.name.group().as_str()));
-        if let Some(head) = heads.find(|other| is_diskless(other)) {
-            let message = format!("{name} cannot boot from {}, which has no disk for the files", head.wanted.name);
-            return Err(refused(message, "let it boot from a group that is not `diskless`"));
-        }
-    }
-    Ok(())
-}
-
 impl<'a> Listed<'a> {
-    fn new(metal: &Metal, wanted: &'a WantedMachine) -> Result<Self, ProviderError> {
+    fn new(metal: &Metal, wanted: &'a WantedMachine, records: &[Record]) -> Result<Self, ProviderError> {
         let definition = Definition::new(metal.block.as_ref(), wanted.settings.as_ref())?;
-        let record = metal.records.of_mac(definition.mac)?.filter(|record| wanted.is_new || record.name == wanted.name);
+        let record = record_of(wanted, &definition, records)?;
         Ok(Self { wanted, definition, record })
     }
 
@@ -140,8 +119,17 @@ impl<'a> Listed<'a> {
         if Path::new(&boot.loader).is_absolute() && self.wanted.is_new {
             config::own_loader(Path::new(&boot.loader))?;
         }
+        if self.wanted.is_new {
+            entries.changes.push((BootChangeKind::Settings, name.clone(), self.description()));
+        }
+        // A protected machine stays as it is until it may be replaced.
+        let is_other_mode = self.own().is_some_and(|record| record.mode != self.definition.mode);
+        if !is_other_mode {
+            self.plan_edits(metal, &mut entries).await?;
+        }
         self.plan_power(metal, all, &mut entries).await?;
-        match self.own().map_or(self.definition.mode, |record| record.mode) {
+        match self.definition.mode {
+            _ if is_other_mode => {}
             Mode::Diskless => self.plan_diskless(metal, &mut entries)?,
             _ if !self.is_before(Progress::Installed) || self.has_finished(metal).await => {}
             Mode::Disk => self.plan_disk(&mut entries),
@@ -160,6 +148,58 @@ impl<'a> Listed<'a> {
         Ok(entries)
     }
 
+    /// Its entry, as it was read from the file or a table.
+    fn description(&self) -> String {
+        let Definition { mac, address, boot, settings, .. } = &self.definition;
+        let mut parts = vec![format!("MAC {mac}")];
+        parts.extend(address.map(|address| format!("address {address}")));
+        parts.extend(boot.bmc.as_ref().map(|bmc| format!("BMC {bmc}")));
+        parts.extend(boot.disk.as_ref().map(|disk| format!("disk {disk}")));
+        parts.extend((boot.loader != "auto").then(|| format!("loader {}", boot.loader)));
+        parts.extend(settings.cards.iter().map(|entry| format!("{} on {}", entry.name, entry.cards.join("+"))));
+        parts.extend(settings.router.then(|| "router of the boot network".to_owned()));
+        let may_restart = boot.bmc.is_some() && boot.boot_mode.is_none();
+        parts.join(", ")
+            + if may_restart { "; if it stays silent, it may be restarted in the other boot mode" } else { "" }
+    }
+
+    /// A machine without a system boots again as the file says. One with a system is changed in place.
+    async fn plan_edits(&self, metal: &Metal, entries: &mut Entries) -> Result<(), ProviderError> {
+        let Some(record) = self.own() else { return Ok(()) };
+        let mut add = |kind, reason: &str| entries.changes.push((kind, record.name.to_string(), reason.to_owned()));
+        let old = record.network.clone().unwrap_or_default();
+        let new = Definition { mac: record.mac, ..self.definition.clone() }.network(record.address)?;
+
+        if observe::is_unwritten(metal, record).await {
+            let request = metal.image_request(self.wanted.image.as_ref(), &self.wanted.content);
+            let has_old_image = metal.images.current(&request)?.is_none_or(|image| image != record.image);
+            if has_old_image && record.mode != Mode::Diskless {
+                add(BootChangeKind::Image, "it gets a new image");
+            }
+            // A first stage that waits for its order needs no new boot for these.
+            let is_late = |key: &String| {
+                !record.has_order_to_write() && ["`disk`", "`verify_console`", "`bmc_user`"].contains(&key.as_str())
+            };
+            if has_old_image || old != new || !record.boot.differences(&self.definition.boot).iter().all(is_late) {
+                add(BootChangeKind::Restart, "it has no system yet, and boots again as the file says");
+            }
+            return Ok(());
+        }
+
+        if record.mac != self.definition.mac {
+            let way = if record.mode == Mode::Disk {
+                "it is shut down and booted from the network, and only that address is changed on its disk"
+            } else {
+                "correct the network of its system by hand"
+            };
+            add(BootChangeKind::Card, &format!("its card {} becomes {}; {way}", record.mac, self.definition.mac));
+        }
+        if old != new {
+            add(BootChangeKind::Network, &format!("its network changes: {}", old.differences(&new)));
+        }
+        Ok(())
+    }
+
     fn plan_settings(&self) -> Option<(BootChangeKind, String)> {
         let boot = &self.definition.boot;
         let record = self.own().filter(|record| record.boot != *boot)?;
@@ -170,7 +210,8 @@ impl<'a> Listed<'a> {
         };
         let mut parts = vec![format!("new value of {}", keys.join(", "))];
         if record.mode != Mode::Diskless {
-            let late = among(&["disk", "arguments", "console", "gateway", "dns"]);
+            let of_network: &[&str] = if record.mode == Mode::Installer { &["gateway", "dns"] } else { &[] };
+            let late = among(&[&["disk", "arguments", "console", "drivers"], of_network].concat());
             parts.extend(late.map(|keys| format!("its installed system keeps the old {keys}")));
         } else if among(&["boot_from", "boot_interface", "http_port"]).is_some() {
             parts.push("until `muster node reboot`, it needs `muster up` after a power cut".to_owned());
@@ -186,12 +227,12 @@ impl<'a> Listed<'a> {
     }
 
     /// Whether the run tells the machine to boot, although it may run a system that is not Muster's.
-    async fn is_booted_anew(&self, metal: &Metal) -> bool {
+    async fn is_booted_anew(&self, metal: &Metal, entries: &Entries) -> bool {
         let Some(record) = self.own() else { return self.wanted.is_new };
         record.is_unfinished()
             && !self.has_finished(metal).await
             && (record.attempt.begun_at.is_none()
-                || record.boot.bmc != self.definition.boot.bmc
+                || entries.changes.iter().any(|(kind, ..)| *kind == BootChangeKind::Restart)
                 || observe::observe(metal, record).await.state == MachineState::Failed)
     }
 
@@ -204,14 +245,16 @@ impl<'a> Listed<'a> {
             }));
             return Ok(());
         };
-        let is_own = |record: &Record| !record.is_unfinished() && record.boot.bmc == self.definition.boot.bmc;
+        let is_own = |record: &Record| {
+            !record.is_unfinished() && record.mac == self.definition.mac && record.boot.bmc == self.definition.boot.bmc
+        };
         if let Some(record) = self.own().filter(|record| is_own(record))
             && (has_agent(record.address).await || metal.bmcs.for_observing(&record.boot).is_none())
         {
             return Ok(());
         }
         match bmc.power().await {
-            Ok(Power::On) if !self.record.as_ref().is_some_and(is_own) && self.is_booted_anew(metal).await => {
+            Ok(Power::On) if !self.record.as_ref().is_some_and(is_own) && self.is_booted_anew(metal, entries).await => {
                 let reason = format!("it is running, and is reset through {} without a shutdown", bmc.address());
                 entries.changes.push((BootChangeKind::Reset, name.clone(), reason));
             }
@@ -229,9 +272,8 @@ impl<'a> Listed<'a> {
                 return Ok(());
             }
         }
-        let macs: Vec<Mac> =
-            bmc.macs().await.unwrap_or_default().into_iter().filter_map(|mac| Mac::new(mac).ok()).collect();
-        if macs.is_empty() || macs.contains(&self.definition.mac) {
+        let macs = metal.bmcs.other_cards(&bmc, self.definition.mac).await.unwrap_or_default();
+        if macs.is_empty() {
             return Ok(());
         }
         if let Some(other) = all.iter().find(|other| macs.contains(&other.definition.mac)) {
@@ -239,24 +281,31 @@ impl<'a> Listed<'a> {
                 format!("{} controls the machine of {}, not that of {name}", bmc.address(), other.wanted.name);
             return Err(refused(message, "correct `bmc` or `mac` of the two entries"));
         }
-        entries
-            .warnings
-            .push(format!("its BMC does not list {}; check that `mac` and `bmc` belong together", self.definition.mac));
+        // A BMC that has booted the node is the right one.
+        if !self.own().is_some_and(is_own) {
+            entries.mismatch = Some((self.definition.mac, bmc.address().clone()));
+        }
         Ok(())
     }
 
     fn plan_disk(&self, entries: &mut Entries) {
         let (node, named) = (&self.wanted.name, self.definition.boot.disk.as_deref());
         let image = self.wanted.image.as_deref().unwrap_or(muster_images::DEBIAN_12);
-        let known =
-            self.record.as_ref().and_then(|record| Some((record, record.hardware.as_ref()?.choose(named).ok()?)));
+        let known = self.record.as_ref().and_then(|record| {
+            let hardware = record.hardware.as_ref()?;
+            hardware.choose(named).ok().map(|disk| (record, disk, hardware.id_of(disk)))
+        });
+        let rule = named.and_then(rule);
+        let named = named.filter(|_| rule.is_none());
         let (id, content) = match known {
-            Some((record, disk)) if self.wanted.is_new && record.disk.as_deref() == Some(disk.id()) => {
-                (Some(disk.id()), Some(format!("the system and the data of {}", record.name)))
+            Some((record, _, id))
+                if self.wanted.is_new && !record.is_unfinished() && record.disk.as_deref() == Some(id) =>
+            {
+                (Some(id), Some(format!("the system and the data of {}", record.name)))
             }
-            Some((record, disk)) => {
+            Some((record, disk, id)) => {
                 let is_own = !self.wanted.is_new && disk.mark == Marks::of(&record.token).unfinished;
-                (Some(disk.id()), (!disk.content.is_empty() && !is_own).then(|| disk.to_string()))
+                (Some(id), (!disk.content.is_empty() && !is_own).then(|| disk.to_string()))
             }
             None => (named, (self.wanted.may_destroy && named.is_some()).then(|| "whatever is on it".to_owned())),
         };
@@ -265,6 +314,18 @@ impl<'a> Listed<'a> {
             Some(content) => {
                 (BootChangeKind::Overwrite(id.map(str::to_owned)), name, format!("{image} overwrites {content}"))
             }
+            None if let Some(rule) = rule => match known {
+                Some((_, disk, id)) => (
+                    BootChangeKind::InstallOn(id.to_owned()),
+                    name,
+                    format!("{image} is written to its {rule} disk, {disk}"),
+                ),
+                None => (
+                    BootChangeKind::Install,
+                    name,
+                    format!("its disks are only read, so that the next plan can show the {rule}"),
+                ),
+            },
             None if id.is_some() => (BootChangeKind::Install, name, format!("{image} is written to it if it is blank")),
             None => (BootChangeKind::Install, name, format!("{image} is written to its only disk if that is blank")),
         });
@@ -297,85 +358,10 @@ impl<'a> Listed<'a> {
                 image.id, record.image.id
             )),
             _ => {
-                let reason = format!("it gets a new image, which it takes at its next reboot: `muster node reboot @{} --batch 1`", record.name.group());
+                let reason = format!("it gets a new image, which it takes at its next reboot: `muster node reboot @{} --batch 1`", self.wanted.group);
                 entries.changes.push((BootChangeKind::Image, name, reason));
             }
         }
         Ok(())
     }
-}
-
-/// `machines`: those that one service has to serve, and all of the file.
-async fn plan_service(
-    metal: &Metal,
-    group: Option<&str>,
-    (machines, all): (&[&Listed<'_>], &[Listed<'_>]),
-    plan: &mut BootPlan,
-) -> Result<(), ProviderError> {
-    let server = services::server_of(metal, group).await?;
-    let status = match &server {
-        Some(server) => services::status(metal, server).await.ok().filter(|status| status.serving.is_some()),
-        None => None,
-    };
-    let is_served = |listed: &Listed<'_>| {
-        status.as_ref().zip(listed.own()).is_some_and(|(status, record)| status.machines.contains_key(&record.mac))
-    };
-    let lacking: Vec<&Listed<'_>> = machines.iter().copied().filter(|listed| !is_served(listed)).collect();
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let head = || all.iter().find(|head| Some(head.wanted.name.group().as_str()) == group)?.address();
-    let address = match (&status, group) {
-        (Some(status), _) => status.serving.as_ref().map(|serving| *serving.server.ip()),
-        (None, None) => Some(check_own_link(metal, &lacking).await?),
-        (None, Some(_)) => head(),
-    };
-    let protocols = if metal.settings.proxy { "proxyDHCP, TFTP and HTTP" } else { "DHCP, TFTP and HTTP" };
-    let nodes = fold_names(lacking.iter().map(|listed| listed.wanted.name.as_str()));
-    let lasts = lacking.iter().any(|listed| listed.definition.mode == Mode::Diskless);
-    let has_passwords = group.is_some() && lacking.iter().any(|listed| listed.definition.boot.power_from_head);
-    let place =
-        server.map_or_else(|| format!("the first node of {}", group.unwrap_or_default()), |server| server.to_string());
-    let reason = format!(
-        "{place} serves {protocols} to {nodes}{}{}",
-        if lasts { "" } else { " during the installation" },
-        if has_passwords { ", and stores the passwords of their BMCs" } else { "" }
-    );
-    let name = format!("boot/{}", group.or(metal.settings.interface.as_deref()).unwrap_or_default());
-    plan.changes.push(BootChange { kind: BootChangeKind::Service, node: None, name, reason });
-    let with_grub = lacking.iter().filter(|listed| metal.settings.proxy && listed.definition.boot.loader == "grub");
-    let with_grub: Vec<(Mac, Ipv4Addr)> =
-        with_grub.filter_map(|listed| Some((listed.definition.mac, listed.address()?))).collect();
-    if let Some(address) = address.filter(|_| !with_grub.is_empty()) {
-        let settings =
-            SiteServer::ALL.map(|site| format!("\n{site}:\n{}", site_setting(site, address, &with_grub).trim_end()));
-        plan.warnings.push(format!(
-            "GRUB asks the site's DHCP server for its files, so that server needs a setting:{}",
-            settings.concat()
-        ));
-    } else if metal.settings.proxy {
-        plan.warnings.push(format!("{nodes}: Secure Boot refuses iPXE; for such machines, set `loader: grub`"));
-    }
-    Ok(())
-}
-
-/// Returns the address from which this machine would serve.
-async fn check_own_link(metal: &Metal, machines: &[&Listed<'_>]) -> Result<Ipv4Addr, ProviderError> {
-    let failed = |error| services::failed(&Server::Own, &error);
-    let name = metal.settings.interface.clone().ok_or_else(|| {
-        refused(
-            "the file does not say on which network card this machine serves".to_owned(),
-            "set `interface` under `metal`",
-        )
-    })?;
-    let interface = muster_netboot::interface(&InterfaceChoice::Name(name)).map_err(failed)?;
-    let address = interface.address_in(metal.settings.subnet.filter(|_| !metal.settings.proxy)).map_err(failed)?;
-    if !metal.settings.proxy {
-        let macs: Vec<Mac> = machines.iter().map(|listed| listed.definition.mac).collect();
-        let others = muster_netboot::probe(&interface, &macs).await.map_err(failed)?;
-        if let Some(other) = others.iter().find(|other| other.kind == ServerKind::GivesAddresses) {
-            return Err(failed(BootError::OtherServer { interface: interface.name, address: other.address }));
-        }
-    }
-    Ok(address)
 }

@@ -1,0 +1,120 @@
+//! The disks, networks and repairs of a real rack, on emulated machines.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use muster_testkit::{PATIENCE, wait_for};
+
+use super::soaks::{OWN_DHCP, with_file};
+use super::*;
+
+#[test]
+#[ignore = "soak metal-rack"]
+fn the_right_volume_gets_the_system_and_boots_before_an_older_one() {
+    let file =
+        format!("{HEAD}, {OWN_DHCP}, disk: smallest }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "ipmi", ""));
+    let owner = with_file(&file, "--machine uefi,memory=2048,raid,old-system,order=disk");
+    // The older system is a boot loader that waits at its prompt.
+    let install = r#"install -D "$(find "$MUSTER_IMAGES/metal" -name grubx64.efi -print -quit)""#;
+    muster_testkit::guide::run_script(
+        &owner.sandbox,
+        &format!("{install} {}", owner.rack.file(1, "old/EFI/BOOT/BOOTX64.EFI").display()),
+    );
+    owner.rack.order("on 1");
+    wait_for("the older system", 2 * PATIENCE, || owner.rack.order("console 1").contains("grub>").then_some(()));
+    let data = owner.data_disk(1);
+
+    assert_prints(&owner.muster("up --yes").exits(1), "no plan has shown its smallest disk");
+    assert_prints(&owner.muster("up --yes").success(), "db-1/0x5000000000000001");
+    assert!(fs_err::metadata(owner.rack.file(1, "volume")).unwrap().blocks() == 0 && owner.data_disk(1) == data);
+
+    let entries = owner.on("db-1", "efibootmgr -v").success().stdout;
+    let order = entries.lines().find_map(|line| line.strip_prefix("BootOrder: ")).unwrap().split(',');
+    let mut order =
+        order.map(|number| entries.lines().find(|line| line.starts_with(&format!("Boot{number}"))).unwrap());
+    assert!(order.find(|entry| !entry.contains("MAC(")).unwrap().contains("Muster"), "{entries}");
+    let initramfs = owner.on("db-1", "lsinitramfs /boot/initrd.img-*").success();
+    for file in ["GenuineIntel.bin", "AuthenticAMD.bin", "firmware/bnx2x/", "firmware/qed/", "ice.pkg"] {
+        assert!(initramfs.stdout.contains(file), "{file}");
+    }
+
+    muster_testkit::recovery::survives_the_loss_of_its_state(&owner.sandbox);
+    assert_eq!(owner.rack.order("power 1"), "off");
+}
+
+#[test]
+#[ignore = "soak metal-rack"]
+fn a_diskless_node_uses_a_vlan_and_the_head_as_its_gateway_and_both_are_edited() {
+    let file = format!(
+        "{HEAD}, {OWN_DHCP}, gateway: 10.93.0.5 }}
+groups:
+  head:
+    hosts: [{}]
+    metal:
+      router: true
+      cards:
+        public: {{ card: [enp0s16, enp0s17], address: 10.95.0.2/24 }}
+        storage: {{ card: public, vlan: 20, mtu: 1400, address: 10.96.0.0/24 }}
+  compute:
+    hosts: [{}]
+    metal:
+      diskless: true
+      boot_from: head
+      cards: {{ storage: {{ card: enp0s16, vlan: 20, mtu: 1400, address: 10.96.0.0/24 }} }}",
+        host(1, "ipmi", "node: master, address: 10.93.0.5"),
+        host(2, "ipmi", "node: cn01")
+    );
+    let owner = with_file(&file, "--machine bios,memory=2048,cards=2 --machine bios,memory=2048,cards=1");
+    let up = |file: &str| {
+        owner.sandbox.write("cluster.yaml", file);
+        owner.muster("up --yes")
+    };
+    let reaches = |address: &str| owner.on("cn01", &format!("ping -c 1 -w 8 {address}")).code == 0;
+    up(&file).success();
+    assert_eq!(owner.on("cn01", "hostname; cat /sys/class/net/storage/mtu").success().stdout, "cn01\n1400\n");
+    assert!(reaches("10.96.0.5") && reaches("10.95.0.1"));
+    owner.muster("plan --detailed-exitcode").success();
+
+    let changed = file.replace("vlan: 20, mtu: 1400", "vlan: 30").replace("10.93.0.0/16", "10.92.0.0/15, mtu: 1450");
+    assert_prints(&up(&changed).success(), "-Id=20 +Id=30");
+    assert_prints(&owner.on("cn01", "ip -d address").success(), "802.1Q id 30");
+    assert!(reaches("10.96.0.5") && reaches("10.95.0.1"));
+
+    // Nothing answers DHCP there.
+    assert_prints(&up(&changed.replace("10.95.0.2/24", "dhcp")), "returns to its old settings");
+    wait_for("the old settings", 2 * PATIENCE, || reaches("10.95.0.1").then_some(()));
+
+    let plain = file.lines().filter(|line| !line.contains("card") && !line.contains("router"));
+    up(&plain.collect::<Vec<_>>().join("\n").replace(", gateway: 10.93.0.5", "")).success();
+    let left = owner.on("*", "ip address; ip route; nft list tables; sysctl net.ipv4.ip_forward").success().stdout;
+    for text in ["storage", "public", "mtu 1450", "/15", "default via", "muster_router", "ip_forward = 1"] {
+        assert!(!left.contains(text), "{text}: {left}");
+    }
+}
+
+#[test]
+#[ignore = "soak metal-rack"]
+fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
+    let file = format!("{HEAD}, {OWN_DHCP} }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "redfish", ""));
+    let owner = with_file(&file, "--machine bios,memory=2048,order=disk");
+    let is_intact = || {
+        assert_eq!(owner.on("db-1", "cat /srv/file").success().stdout, "kept\n");
+        owner.muster("plan --detailed-exitcode").success();
+    };
+    owner.muster("up").success();
+    owner.on("db-1", "echo kept >/srv/file; sync").success();
+
+    owner.rack.order("off 1");
+    owner.rack.order("new-card 1");
+    owner.sandbox.write("cluster.yaml", &file.replace("93:00:01", "93:00:11"));
+    assert_prints(&owner.muster("up").exits(64), "becomes 52:54:00:93:00:11");
+    owner.muster("up --yes").success();
+    is_intact();
+
+    fs_err::remove_dir_all(owner.sandbox.state()).unwrap();
+    let events = owner.rack.events(1);
+    owner.muster("state adopt --file cluster.yaml").exits(64);
+    assert_eq!(owner.rack.events(1), events);
+    owner.muster("state adopt --file cluster.yaml --yes").success();
+    assert!(!owner.rack.events(1)[events.len()..].iter().any(|event| event.starts_with("Force")));
+    is_intact();
+}
