@@ -328,10 +328,11 @@ class Machine:
         ]
         if "raid" in flags:
             options += [
-                ("device", "virtio-scsi-pci"),
+                # The OVMF of Debian 12 finds only the first disk of a controller.
+                *(("device", f"virtio-scsi-pci,id={name}") for name in ("a", "b")),
                 ("drive", "if=none,id=volume,format=raw,file=volume"),
-                ("device", f"scsi-hd,drive=volume,serial=SYSTEM-{n},wwn=0x5000000000000002"),
-                ("device", f"scsi-hd,drive=system,serial=SYSTEM-{n},wwn=0x5000000000000001{place(2)}"),
+                ("device", f"scsi-hd,bus=a.0,drive=volume,serial=SYSTEM-{n},wwn=0x5000000000000002"),
+                ("device", f"scsi-hd,bus=b.0,drive=system,serial=SYSTEM-{n},wwn=0x5000000000000001{place(2)}"),
             ]
         else:
             options.append(("device", f"ide-hd,bus=ide.1,drive=system,serial=SYSTEM-{n}{place(2)}"))

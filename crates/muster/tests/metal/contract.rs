@@ -161,6 +161,11 @@ impl Probe for Servers {
 async fn the_provider_keeps_the_contract() {
     let (sandbox, link) = super::edits::with_image();
     let images = muster_testkit::guide::shell(&sandbox, "printf %s \"$MUSTER_IMAGES\"").wait().stdout;
+    // The machines share one card, which must not count as another user of their addresses.
+    pxe::ip(
+        &link.server,
+        "address flush dev boot0\naddress add 10.93.0.1/24 broadcast 10.93.255.255 dev boot0\nroute add 10.93.1.0/24 dev boot0",
+    );
     let (link, servers) = (Arc::new(link), Servers::default());
     let (of_thread, its_link) = (servers.clone(), Arc::clone(&link));
     let _inside = link.server.enter();

@@ -16,6 +16,7 @@ pub(crate) fn with_image() -> (Sandbox, Link) {
     sandbox.write("answers", "echo ${server} http://${server}/\n");
     sandbox.start(&["image", "build", "--file", "cluster.yaml"]).wait_within(LONGEST).success();
     let link = Link::new(8);
+    muster_testkit::pxe::ip(&link.machines, "link set eth0 address 52:54:00:93:01:01");
     link.plug_in();
     (sandbox.with_variable("BMC_PASSWORD", "rack-test".to_owned()), link)
 }
@@ -42,7 +43,7 @@ fn a_machine_follows_the_file_until_its_disk_is_written() {
     for stage in ["silent", "first_stage", "order", "committed", "installed"] {
         sandbox.write("cluster.yaml", &file());
         let up = sandbox.start(&["up", "--yes"]);
-        wait_for(stage, PATIENCE, || match stage {
+        wait_for(stage, PATIENCE / 4, || match stage {
             "silent" => machine.document("boot"),
             "order" => machine.order(),
             _ => machine.report(stage),
@@ -70,7 +71,7 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
     let arm = || {
         sandbox.write("cluster.yaml", &file().replace("loader: auto", INSTALLER));
         let up = sandbox.start(&["up", "--yes", "--allow-destroy=db-1"]);
-        wait_for("the installer", PATIENCE, || is_armed().then_some(()));
+        wait_for("the installer", PATIENCE / 4, || is_armed().then_some(()));
         up
     };
     let up = arm();
@@ -81,7 +82,7 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
 
     sandbox.write("cluster.yaml", &file());
     let up = sandbox.start(&["up", "--yes"]);
-    wait_for("the image", PATIENCE, || machine.document("boot"));
+    wait_for("the image", PATIENCE / 4, || machine.document("boot"));
     up.kill();
 
     // One that has begun may finish.
@@ -98,7 +99,7 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
     // The cluster's service still has the ports.
     assert_prints(&sandbox.muster(&["plan", "--name", "second"]), "another of your clusters");
     let discovery = sandbox.start(&["metal", "discover", "--interface", "boot0", "--count", "1"]);
-    wait_for("the new machine", PATIENCE, || {
+    wait_for("the new machine", PATIENCE / 4, || {
         let _inside = link.machines.enter();
         muster_testkit::pxe::send(&Machine(7).request(MessageType::Discover, Client::Uefi));
         discovery.stderr().contains("93:01:07").then_some(())

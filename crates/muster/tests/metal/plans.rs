@@ -122,3 +122,30 @@ fn a_kernel_without_an_installer_is_refused() {
     let group = "metal: { diskless: true, kernel: linux }, hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1 }]";
     assert_prints(&with_hosts("--no-redfish", "proxy: true", group).muster("plan").exits(1), "but no installer");
 }
+
+#[test]
+fn what_would_depend_on_the_order_of_labels_or_lead_nowhere_is_refused() {
+    let hosts = "hosts: [{ mac: '52:54:00:93:00:01', node: st01 }]";
+    let owner = with_hosts("--no-redfish", "", "");
+    let router = "metal: { router: true, cards: { a: { card: eno2, address: dhcp } } }";
+    for (command, group, rest, expected) in [
+        ("validate", "", "}\nvolumes: { d: { size: 1G, mount: /d, disks: [/dev/disk/by-id/a] }", "`node: st01`"),
+        ("validate", "files: { /id: '{{ node.index }}' }", "", "index"),
+        ("plan", router, "", "no machine has the address of `gateway`"),
+        ("state adopt --file cluster.yaml --yes", "", "web: { provider: local }", "another provider"),
+    ] {
+        let file = format!(
+            "{HEAD}, subnet: 10.93.0.0/16, gateway: 10.93.0.5 }}\ngroups: {{ db: {{ {hosts}, {group} }}, {rest} }}"
+        );
+        owner.sandbox.write("cluster.yaml", &file);
+        let refused = owner.muster(command);
+        assert!(refused.code != 0 && refused.stderr.contains(expected), "{refused}");
+    }
+
+    let example = include_str!("../../../../examples/metal/cluster.yaml");
+    owner.sandbox.write(
+        "cluster.yaml",
+        &example.replace("93:00:01\"", "93:00:01\", node: mgmt-1").replace("93:00:02\"", "93:00:02\", node: cn01"),
+    );
+    assert_prints(&owner.muster("plan"), "cn01: MAC");
+}

@@ -79,9 +79,16 @@ groups:
     assert_prints(&owner.on("cn01", "ip -d address").success(), "802.1Q id 30");
     assert!(reaches("10.96.0.5") && reaches("10.95.0.1"));
 
-    // Nothing answers DHCP there.
-    assert_prints(&up(&changed.replace("10.95.0.2/24", "dhcp")), "returns to its old settings");
-    wait_for("the old settings", 2 * PATIENCE, || reaches("10.95.0.1").then_some(()));
+    assert_prints(&up(&changed.replace("card: enp0s16", "card: enp0s2")), "no further card `enp0s2`");
+    owner.on("master", "systemctl start nftables && systemctl reload nftables").success();
+    wait_for("the router's rules", PATIENCE, || reaches("10.95.0.1").then_some(()));
+
+    // The head would leave the VLAN of the other node. The rest of the file is applied all the same.
+    let wrong =
+        changed.replacen("vlan: 30", "vlan: 31", 1).replace("  compute:", "  compute:\n    files: { /srv/new: text }");
+    assert_prints(&up(&wrong).exits(1), "returns to its old settings");
+    owner.on("cn01", "cat /srv/new").success();
+    wait_for("the old settings", PATIENCE, || reaches("10.96.0.5").then_some(()));
 
     let plain = file.lines().filter(|line| !line.contains("card") && !line.contains("router"));
     up(&plain.collect::<Vec<_>>().join("\n").replace(", gateway: 10.93.0.5", "")).success();
@@ -103,12 +110,21 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
     owner.muster("up").success();
     owner.on("db-1", "echo kept >/srv/file; sync").success();
 
+    // The power is cut during the trial of a wrong gateway.
+    owner.sandbox.write("cluster.yaml", &file.replace("subnet", "gateway: 10.93.0.9, subnet"));
+    let up = owner.start("up --yes");
+    let has_gateway = || owner.on("db-1", "grep Gateway /etc/systemd/network/10-muster.network").code == 0;
+    wait_for("the trial", PATIENCE, || has_gateway().then_some(()));
+    up.kill();
+    owner.sandbox.write("cluster.yaml", &file.replace("93:00:01", "93:00:11"));
+    assert_prints(&owner.muster("plan").exits(1), "still answers");
     owner.rack.order("off 1");
     owner.rack.order("new-card 1");
-    owner.sandbox.write("cluster.yaml", &file.replace("93:00:01", "93:00:11"));
     assert_prints(&owner.muster("up").exits(64), "becomes 52:54:00:93:00:11");
     owner.muster("up --yes").success();
     is_intact();
+
+    assert!(!has_gateway());
 
     fs_err::remove_dir_all(owner.sandbox.state()).unwrap();
     let events = owner.rack.events(1);
@@ -116,5 +132,11 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
     assert_eq!(owner.rack.events(1), events);
     owner.muster("state adopt --file cluster.yaml --yes").success();
     assert!(!owner.rack.events(1)[events.len()..].iter().any(|event| event.starts_with("Force")));
+    is_intact();
+
+    // Only the keys are lost.
+    owner.muster("up").success();
+    owner.sandbox.documents().at("clusters/rack/pki").clear().unwrap();
+    owner.muster("state adopt --file cluster.yaml --yes").success();
     is_intact();
 }

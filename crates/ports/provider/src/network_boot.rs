@@ -46,7 +46,6 @@ pub trait ListedMachines: Send + Sync {
 #[derive(Debug, Clone)]
 pub struct WantedMachine {
     pub name: NodeName,
-    /// Its group, as `ListedMachine::served_by` names it.
     pub group: String,
     /// The one of `NetworkBoot::equivalent_definitions` that its machine was made from.
     pub made_from: Option<String>,
@@ -138,13 +137,16 @@ pub trait NetworkBoot: Send + Sync {
     /// no disk with data is written and no running machine is reset.
     async fn approve(&self, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), ProviderError>;
 
+    /// Carries out the approved changes of networks and cards, one node after the other, up to the first failure.
+    async fn change_systems(&self, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), ProviderError>;
+
     /// The node of each entry of the file: by its MAC address, or as the successor of an entry that has left.
     fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError>;
 
     /// The values of `ListedMachine::definition` from which a machine gets to these settings without a new installation.
     fn equivalent_definitions(&self, id: &MachineId, settings: Option<&Tree>, image: Option<&str>) -> Vec<String>;
 
-    /// Gives access to the installed systems of these entries. Those without a record are shut down and booted from the network, and
+    /// Gives access to the installed systems of these entries. They are shut down and booted from the network, and
     /// return to their disks by themselves.
     async fn rescue(&self, hosts: &[MachineBatch]) -> Result<Box<dyn ClaimedHosts + '_>, ProviderError>;
 
@@ -177,7 +179,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> AgentStream for T {}
 /// The agents of the cluster's recorded nodes, reached as an operator.
 #[async_trait]
 pub trait Agents: Send + Sync {
-    /// The node of a group with the lowest number among those that have joined. A name without a number stands for itself.
+    /// The node of a group with the lowest number among those that have joined. The name of a node stands for itself.
     async fn first_of(&self, group: &str) -> io::Result<Option<NodeName>>;
 
     /// A connection on which both sides have authenticated, for requests to the agent's routes.

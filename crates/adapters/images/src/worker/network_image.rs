@@ -66,8 +66,27 @@ pub(crate) fn boot_layer(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -
             .and_then(|()| fs_err::set_permissions(&path, std::fs::Permissions::from_mode(0o755)));
         written.map_err(system("configure the initramfs"))?;
     }
-    let (tree, content) = layer::build(job, runner, plan)?;
+    let content = available(plan.content, &crate::worker::lists::snapshot(job));
+    if content != *plan.content {
+        crate::worker::report::report_progress(
+            "leaving out firmware and microcode: the mirror has no non-free-firmware",
+            "",
+        );
+    }
+    let (tree, content) = layer::build(job, runner, &LayerPlan { content: &content, ..*plan })?;
     Ok((tree, format!("{}\n{content}", layer_procedure())))
+}
+
+/// `lists`: the folder with the package lists of apt.
+fn available(wanted: &ImageContent, lists: &std::path::Path) -> ImageContent {
+    let mut names = fs_err::read_dir(lists).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    let mut content = wanted.clone();
+    if !names.any(|name| name.to_string_lossy().contains("non-free-firmware")) {
+        content
+            .packages
+            .retain(|package| FIRMWARE.split_whitespace().chain([FIRMWARE_OF_13]).all(|name| name != package));
+    }
+    content
 }
 
 /// Returns the folder with the files, and a description of their content. The first layer of the plan has the kernel.
@@ -76,4 +95,17 @@ pub(crate) fn build(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -> Res
     mount::bind(&plan.lower[0], &assembly.folder("tools/run/boot")?)?;
     assembly.run(runner, "writing the boot files", ASSEMBLE, &[])?;
     Ok((assembly.output.clone(), format!("{}\n{}", procedure(), installed(&assembly.tree)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_without_firmware_still_gives_an_image() {
+        let (lists, wanted) = (tempfile::tempdir().unwrap(), boot_packages(Release::Debian13, &BTreeSet::new()));
+        assert_eq!(available(&wanted, lists.path()).packages.len(), PACKAGES.split_whitespace().count());
+        fs_err::write(lists.path().join("mirror_dists_trixie_non-free-firmware_binary-amd64_Packages"), "").unwrap();
+        assert_eq!(available(&wanted, lists.path()), wanted);
+    }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Bmcs {
     secrets: muster_provider::Credentials,
     /// By the address of the BMC.
     documents: Documents,
-    open: Mutex<BTreeMap<(BmcAddress, String), Bmc>>,
+    open: Mutex<BTreeMap<(BmcAddress, String, Option<bool>), Bmc>>,
 }
 
 impl Bmcs {
@@ -49,7 +49,7 @@ impl Bmcs {
         let Some(address) = &boot.bmc else { return Ok(None) };
         let (credentials, learned) = (self.credentials(address, boot)?, self.learned(address, boot)?);
         let mut open = self.open.lock();
-        let entry = open.entry((address.clone(), credentials.user.clone()));
+        let entry = open.entry((address.clone(), credentials.user.clone(), learned.is_uefi));
         Ok(Some(entry.or_insert_with(|| Bmc::new(address.clone(), credentials, learned)).clone()))
     }
 
@@ -77,7 +77,9 @@ impl Bmcs {
 
     pub(crate) fn learned(&self, address: &BmcAddress, boot: &BootSettings) -> Result<Learned, ProviderError> {
         let learned = self.known(address)?.learned;
-        Ok(Learned { is_uefi: boot.boot_mode.map(|mode| mode == BootMode::Uefi).or(learned.is_uefi), ..learned })
+        // Redfish is switched away from UEFI only by the file.
+        let seen = learned.is_uefi.filter(|is_uefi| *is_uefi || address.protocol == muster_bmc::Protocol::Ipmi);
+        Ok(Learned { is_uefi: boot.boot_mode.map(|mode| mode == BootMode::Uefi).or(seen), ..learned })
     }
 
     /// The cards that the BMC lists, unless `mac` is among them or the file confirms the pair.
@@ -102,7 +104,7 @@ impl Bmcs {
 
     /// Takes effect when the BMC is next opened.
     pub(crate) fn change(&self, address: &BmcAddress, change: impl Fn(&mut Learned)) -> Result<(), ProviderError> {
-        self.open.lock().retain(|(other, _), _| other != address);
+        self.open.lock().retain(|(other, ..), _| other != address);
         Ok(self.documents.update_json(&name(address), |known: &mut Known| change(&mut known.learned))?)
     }
 

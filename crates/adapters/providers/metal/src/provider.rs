@@ -21,10 +21,10 @@ use crate::file::definition::{self, Definition, Mode};
 use crate::file::installer::{Installer, Target};
 use crate::messages::PROGRAM;
 use crate::metal::Metal;
-use crate::network::{DirectDialer, has_agent};
+use crate::network::DirectDialer;
 use crate::record::{Attempt, Progress, Record};
-use crate::repair::{card, takeover};
-use crate::{claim, node_network, observe, planning, switching};
+use crate::repair::{card, in_place, takeover};
+use crate::{claim, observe, planning, switching};
 
 const CONCURRENCY_MAX: usize = 64;
 /// The self-test of a server with much memory, and a boot.
@@ -163,19 +163,6 @@ impl muster_provider::Progress for Metal {
 }
 
 impl Metal {
-    /// A node that cannot be reached stays in the plan, unless it gets the network at its next boot.
-    async fn change_network(&self, id: &MachineId, definition: &Definition) -> Result<(), ProviderError> {
-        let record = self.records.get(id)?;
-        let (old, new) = (record.network.clone().unwrap_or_default(), definition.network(record.address)?);
-        if record.progress == Progress::Ready && has_agent(record.address).await {
-            node_network::change::apply(self, &record, &old, &new).await?;
-        } else if record.mode != Mode::Diskless {
-            self.warn(&record.name, "it keeps its old network, since its agent does not answer; run `muster up` again");
-            return Ok(());
-        }
-        self.records.update(id, |record| record.network = Some(new)).map(drop)
-    }
-
     /// Carries out what an approved change means for the record of a machine that stays.
     fn change_record(
         &self,
@@ -186,8 +173,6 @@ impl Metal {
         let (definition, id) = (Definition::new(self.block.as_ref(), wanted.settings.as_ref())?, record.id());
         match kind {
             BootChangeKind::Settings | BootChangeKind::Bmc => {
-                // The next use opens the BMC with the new boot mode.
-                definition.boot.bmc.iter().try_for_each(|bmc| self.bmcs.change(bmc, |_| {}))?;
                 self.records.update(&id, |record| {
                     record.boot = definition.boot;
                 })?;
@@ -251,15 +236,14 @@ impl NetworkBoot for Metal {
                 if let (BootChangeKind::Certificate, Some(bmc)) = (&change.kind, &definition.boot.bmc) {
                     self.bmcs.change(bmc, |learned| learned.certificate = None)?;
                 }
-                match (&record, &change.kind) {
-                    (Some(record), BootChangeKind::Card) => Box::pin(card::replace(self, record, &definition)).await?,
-                    (Some(record), BootChangeKind::Network) => self.change_network(&record.id(), &definition).await?,
-                    (Some(record), kind) => self.change_record(record, machine, kind)?,
-                    (None, _) => {}
-                }
+                record.iter().try_for_each(|record| self.change_record(record, machine, &change.kind))?;
             }
         }
         self.keep_images()
+    }
+
+    async fn change_systems(&self, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), ProviderError> {
+        in_place::change(self, wanted, changes).await
     }
 
     fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError> {

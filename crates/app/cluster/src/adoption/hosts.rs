@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_engine::Providers;
 use muster_engine::compile::Compiled;
-use muster_provider::{ClaimedHosts, Handover, HostClaim, MACHINE_KEY, MachineBatch, ProviderError};
+use muster_provider::{Capabilities, ClaimedHosts, Handover, HostClaim, MACHINE_KEY, MachineBatch, ProviderError};
 
 use crate::context::Context;
 
@@ -15,6 +15,18 @@ pub(super) struct AllHosts<'a> {
 
 pub(super) fn is_booted(host: &MachineBatch) -> bool {
     host.settings.as_ref().is_some_and(|settings| settings.get(MACHINE_KEY).is_some())
+}
+
+pub(super) fn require_no_others(providers: &Providers) -> Result<(), Failure> {
+    let needs_keys = |it: Capabilities<'_>| it.existing_hosts.is_none() && it.network_boot.is_none();
+    if !providers.each().any(|it| it.name() != muster_engine::vpn::INVITED && needs_keys(it.capabilities())) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "no host was taken over: the cluster also has machines of another provider, which need the old keys",
+        "use `muster state restore BACKUP` and `muster access rotate --stolen`, or remove those groups from the file",
+        muster_app::exit::ExitStatus::FAILED,
+    ))
 }
 
 impl<'a> AllHosts<'a> {
@@ -29,8 +41,16 @@ impl<'a> AllHosts<'a> {
         context: &Context,
     ) -> Result<Self, Failure> {
         let Some((_, boot)) = providers.network_boot() else { return Ok(Self::existing(providers)) };
-        let question =
-            "Shut down the file's machines with disks, boot them from the network, and give their agents new keys?";
+        require_no_others(providers)?;
+        for host in compiled.hosts() {
+            let entry = host.machine.settings.as_ref().and_then(|settings| settings.get(MACHINE_KEY));
+            let bmc = entry.map(|entry| entry.get("bmc").and_then(muster_doc::Tree::as_str).unwrap_or("hand"));
+            let restart =
+                bmc.map(|bmc| format!("; unless it is diskless, it is restarted by {bmc}")).unwrap_or_default();
+            context.reporter.notice(&format!("take over {}{restart}", host.place));
+        }
+        context.reporter.notice("restart all services, and end all profiles and invitations of a VPN");
+        let question = "Restart these machines and agents with new keys, and refuse the previous owner from now on?";
         if !context.confirm(question)? {
             return Err(Failure::declined(
                 "nothing was changed",

@@ -82,13 +82,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         AllHosts::existing(&providers)
     };
     let mut survey = survey_of(&hosts, &opened, compiled, context).await?;
-    // The disk of a physical machine has no tags, but the CA that it trusts.
-    for host in
-        survey.claimed.iter_mut().filter(|host| hosts::is_booted(&host.listed.machine) && host.claim.tags.is_empty())
-    {
-        let ca = takeover::trusted_by(host).unwrap_or_default();
-        host.claim.tags.insert(CLUSTER_TAG.to_owned(), owner_tag(&opened.name, &ca));
-    }
+    tag_booted(&mut survey, &opened);
     let applied = survey.applied()?;
     let tag = own_tag(&opened).await?;
     let foreign: Vec<_> =
@@ -117,16 +111,14 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         if let Some(hosts) = providers.existing_hosts() {
             reconnect(&permit, &survey, &tag, hosts, context).await?;
         }
-        let booted: Vec<_> =
-            survey.claimed.iter().map(|host| &host.listed.machine).filter(|host| hosts::is_booted(host)).collect();
-        if !booted.is_empty() {
-            // An interrupted takeover may have given a machine its keys, but no record.
-            let handover = Handover { tags: [(CLUSTER_TAG.to_owned(), tag.clone())].into(), ..Handover::default() };
-            try_join_all(booted.iter().map(|host| permit.take_over(&hosts, host, &handover))).await?;
-            context.reporter.notice("Waiting for the machines to boot from their disks.");
-            try_join_all(booted.iter().map(|host| permit.reconnect(&hosts, host))).await?;
+        let has_booted = finish_booted(&permit, &survey, &tag, &hosts, context).await?;
+        let mut adopted = permit.adopt(&engine, &opened.name).await?;
+        // The agent of a machine that is still booting may be slow.
+        let mut backoff = muster_stdx::Backoff::from_millis(2000, 10_000).tries(8);
+        while has_booted && !adopted.silent.is_empty() && backoff.wait().await {
+            adopted.silent = permit.adopt(&engine, &opened.name).await?.silent;
         }
-        let adopted = with_unrecorded(permit.adopt(&engine, &opened.name).await?, &opened).await?;
+        let adopted = with_unrecorded(adopted, &opened).await?;
         if unrecorded_hosts(&opened).await?.is_empty() {
             number_as_recorded(compiled, &providers)?;
         }
@@ -230,6 +222,37 @@ async fn survey_of(
     Ok(hosts
         .announced("reading what the hosts know about their cluster", Box::pin(Survey::take(compiled, provider)))
         .await)
+}
+
+/// The disk of a physical machine has no tags, but the CA that it trusts.
+fn tag_booted(survey: &mut Survey, opened: &Opened) {
+    for host in
+        survey.claimed.iter_mut().filter(|host| hosts::is_booted(&host.listed.machine) && host.claim.tags.is_empty())
+    {
+        let ca = takeover::trusted_by(host).unwrap_or_default();
+        host.claim.tags.insert(CLUSTER_TAG.to_owned(), owner_tag(&opened.name, &ca));
+    }
+}
+
+/// Waits until the physical machines run their systems again. Returns whether there are any.
+async fn finish_booted(
+    permit: &Permit,
+    survey: &Survey,
+    tag: &str,
+    hosts: &AllHosts<'_>,
+    context: &Context,
+) -> Result<bool, Failure> {
+    let booted: Vec<_> =
+        survey.claimed.iter().map(|host| &host.listed.machine).filter(|host| hosts::is_booted(host)).collect();
+    if booted.is_empty() {
+        return Ok(false);
+    }
+    // An interrupted takeover may have given a machine its keys, but no record.
+    let handover = Handover { tags: [(CLUSTER_TAG.to_owned(), tag.to_owned())].into(), ..Handover::default() };
+    try_join_all(booted.iter().map(|host| permit.take_over(hosts, host, &handover))).await?;
+    context.reporter.notice("Waiting for the machines to boot from their disks.");
+    try_join_all(booted.iter().map(|host| permit.reconnect(hosts, host))).await?;
+    Ok(true)
 }
 
 /// Records the hosts that have this tag, and their spares.

@@ -11,7 +11,7 @@ use muster_engine::vpn::INVITED;
 use muster_engine::{CLUSTER_TAG, owner_tag};
 use muster_failover::Catalog;
 use muster_pki::{Authority, NodeKey, Secrets, new_token, open_catalog, pem_blocks, sign_catalog, token_hash};
-use muster_provider::{Capabilities, Handover};
+use muster_provider::Handover;
 use muster_store::ClusterRecord;
 use muster_types::{MachineId, Redacted, fold_names};
 use muster_wireguard::Config;
@@ -84,14 +84,7 @@ impl Takeover<'_> {
         let refuse = |why: &str, hint: &str| {
             Err(Failure::new(format!("no host was taken over: {why}"), hint, ExitStatus::FAILED))
         };
-        let needs_keys = |it: Capabilities<'_>| it.existing_hosts.is_none() && it.network_boot.is_none();
-        if self.opened.providers.each().any(|it| it.name() != INVITED && needs_keys(it.capabilities())) {
-            let why = "the cluster also has machines of another provider, which need the old keys";
-            return refuse(
-                why,
-                "use `muster state restore BACKUP` and `muster access rotate --stolen`, or remove those groups from the file",
-            );
-        }
+        super::hosts::require_no_others(&self.opened.providers)?;
         let owners: BTreeMap<_, _> =
             self.foreign.iter().filter_map(|host| Some((host.owner_tag()?, host.listed.place.as_str()))).collect();
         if owners.len() > 1 {

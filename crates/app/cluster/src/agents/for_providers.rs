@@ -47,14 +47,10 @@ impl Agents for ClusterAgents {
     async fn first_of(&self, group: &str) -> io::Result<Option<NodeName>> {
         let records = self.store()?.nodes(&self.cluster).await.map_err(io::Error::other)?;
         let is_meant = |record: &muster_store::NodeRecord| {
-            if record.name.is_numbered() {
-                record.name.group().as_str() == group
-            } else {
-                [record.group.as_str(), record.name.as_str()].contains(&group)
-            }
+            [record.name.group().as_str(), record.group.as_str(), record.name.as_str()].contains(&group)
         };
         let joined = records.into_iter().filter(|record| is_meant(record) && record.facts.is_some());
-        Ok(joined.map(|record| record.name).min_by(|a, b| muster_types::natural_order(a.as_str(), b.as_str())))
+        Ok(joined.map(|record| record.name).min_by_key(|name| (name.group().as_str() != group, name.index())))
     }
 
     async fn connect(&self, node: &NodeName) -> io::Result<Box<dyn AgentStream>> {

@@ -155,7 +155,7 @@ impl Object for NodeValue {
         match key {
             "name" => Some(Value::from(self.name.as_str())),
             "group" => Some(Value::from(self.group.as_str())),
-            "index" => Some(Value::from(self.name.index().unwrap_or_default())),
+            "index" => self.name.index().map(Value::from),
             "id" => Some(Value::from(node_id(&self.cluster_id, &self.name))),
             "address" => Some(self.address()),
             "addresses" => Some(self.all()),

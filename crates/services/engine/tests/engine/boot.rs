@@ -119,6 +119,10 @@ impl NetworkBoot for Rack {
         Ok(())
     }
 
+    async fn change_systems(&self, _: &[WantedMachine], _: &[BootChange]) -> Result<(), ProviderError> {
+        Ok(())
+    }
+
     fn recognise(&self, hosts: &[MachineBatch]) -> Result<Vec<Option<NodeName>>, ProviderError> {
         Ok(vec![None; hosts.len()])
     }

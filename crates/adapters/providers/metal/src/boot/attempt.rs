@@ -10,7 +10,8 @@ use muster_types::{MachineId, Timestamp};
 use super::console::Recorder;
 use super::{consent, services};
 use crate::encryption::encrypt_for;
-use crate::file::definition::Mode;
+use crate::file::definition::{BootSettings, Mode};
+use crate::file::settings::BootMode;
 use crate::hardware::{Hardware, Marks, rule};
 use crate::messages::{DiskOrder, Facts, Order};
 use crate::metal::{Metal, Wait};
@@ -175,8 +176,9 @@ impl Watch<'_> {
             return Ok(());
         }
 
-        bmcs.change(bmc.address(), |learned| learned.is_uefi = Some(is_uefi))?;
-        self.boot_from_network(&bmcs.of(&self.record.boot)?.unwrap_or(bmc)).await?;
+        let boot_mode = Some(if is_uefi { BootMode::Uefi } else { BootMode::Bios });
+        self.boot_from_network(&bmcs.of(&BootSettings { boot_mode, ..self.record.boot.clone() })?.unwrap_or(bmc))
+            .await?;
         (self.since, self.power_checked) = (Instant::now(), Instant::now());
         self.change(|record| record.attempt.begun_at = Some(Timestamp::now()))?;
         self.update_service().await

@@ -123,10 +123,7 @@ async fn end(metal: &Metal, server: &Server) -> Result<(), ProviderError> {
     // A node that has left the cluster has lost its boot service with its agent.
     let group = metal.agents().ok().filter(|_| heads.contains(node));
     let is_there = match group {
-        Some(agents) => agents
-            .first_of(&if node.is_numbered() { node.group().to_string() } else { node.to_string() })
-            .await
-            .is_ok_and(|first| first.is_some_and(|first| first.index() <= node.index())),
+        Some(agents) => agents.first_of(node.as_str()).await.is_ok_and(|found| found.is_some()),
         None => false,
     };
     if is_there {

@@ -1,6 +1,5 @@
 //! Turns the settings of a node's networks into files of systemd-networkd. Pure.
 
-pub(crate) mod change;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +28,7 @@ pub(crate) struct NodeNetwork {
     /// The address of each further interface that has one; empty with DHCP.
     pub(crate) addresses: BTreeMap<String, String>,
     /// The physical cards that it needs besides that of the boot network.
-    cards: BTreeSet<String>,
+    pub(crate) cards: BTreeSet<String>,
 }
 
 /// The lines of the section `Network` of one interface, and its MTU.
@@ -150,7 +149,7 @@ impl NodeNetwork {
         described.collect::<Vec<_>>().join("; ")
     }
 
-    fn changed_paths<'a>(&'a self, new: &'a Self) -> BTreeSet<&'a String> {
+    pub(crate) fn changed_paths<'a>(&'a self, new: &'a Self) -> BTreeSet<&'a String> {
         self.files.keys().chain(new.files.keys()).filter(|path| self.files.get(*path) != new.files.get(*path)).collect()
     }
 }
@@ -167,6 +166,19 @@ fn boot_file(settings: &Settings, (mac, address): (Mac, Ipv4Addr), vlans: &[Stri
     }
     parts.extend(settings.mtu.map(|mtu| format!("\n[Link]\nMTUBytes={mtu}\n")));
     parts.concat()
+}
+
+/// Each address of another node in a network that both have, followed by the MTU that must get there.
+pub(crate) fn probes(own: &Settings, other: &Settings, address: Ipv4Addr) -> Vec<String> {
+    let line = |address: Ipv4Addr, a: Option<u16>, b: Option<u16>| {
+        format!("{address} {}", a.unwrap_or(1500).min(b.unwrap_or(1500)))
+    };
+    let shared = other.cards.iter().filter_map(|theirs| {
+        let address = own_address(theirs.address?, address, other.subnet).ok()?;
+        let ours = own.cards.iter().find(|ours| ours.address.is_some_and(|it| it.trunc() == address.trunc()))?;
+        Some(line(address.addr(), ours.mtu, theirs.mtu))
+    });
+    shared.chain([line(address, own.mtu, other.mtu)]).collect()
 }
 
 /// The text of `BOOT_FILE` for another card.

@@ -61,8 +61,7 @@ pub(super) fn check_file(metal: &Metal, all: &[Listed<'_>]) -> Result<(), Provid
             _ => {}
         }
         let is_diskless = |other: &Listed<'_>| other.definition.mode == Mode::Diskless;
-        let mut heads =
-            all.iter().filter(|other| definition.boot.boot_from.as_deref() == Some(other.wanted.group.as_str()));
+        let mut heads = all.iter().filter(|other| other.is_in(definition.boot.boot_from.as_deref()));
         if let Some(head) = heads.find(|other| is_diskless(other)) {
             let message = format!("{name} cannot boot from {}, which has no disk for the files", head.wanted.name);
             return Err(refused(message, "let it boot from a group that is not `diskless`"));
@@ -80,6 +79,12 @@ fn check_mode(Listed { wanted, definition, .. }: &Listed<'_>, all: &[Listed<'_>]
             return Err(refused(format!("{name} has an installer, which ignores `cards`, `mtu` and `router`"), hint));
         }
         return Ok(());
+    }
+    if settings.router && settings.gateway.is_some() && all.iter().all(|other| other.address() != settings.gateway) {
+        return Err(refused(
+            format!("{name} is a router, but no machine has the address of `gateway`"),
+            "write that as its `address`",
+        ));
     }
     let is_own = wanted.settings.as_ref().is_some_and(|own| own.get("kernel").or(own.get("initrd")).is_some());
     let is_unused = || all.iter().all(|other| other.definition.mode != Mode::Installer);

@@ -105,6 +105,11 @@ impl<'a> Listed<'a> {
         self.record.as_ref().filter(|_| !self.wanted.is_new)
     }
 
+    /// Whether `boot_from` with this value means its group.
+    fn is_in(&self, group: Option<&str>) -> bool {
+        group.is_some_and(|group| group == self.wanted.group || group == self.wanted.name.group().as_str())
+    }
+
     fn is_before(&self, progress: Progress) -> bool {
         self.wanted.is_new || self.own().is_some_and(|record| record.progress < progress)
     }
@@ -187,6 +192,16 @@ impl<'a> Listed<'a> {
         }
 
         if record.mac != self.definition.mac {
+            if has_agent(record.address).await {
+                let message = format!(
+                    "{} still answers, so its card {} has not become {}",
+                    record.name, record.mac, self.definition.mac
+                );
+                return Err(refused(
+                    message,
+                    &format!("correct `mac`, or run `muster node stop {}` first", record.name),
+                ));
+            }
             let way = if record.mode == Mode::Disk {
                 "it is shut down and booted from the network, and only that address is changed on its disk"
             } else {
@@ -196,7 +211,16 @@ impl<'a> Listed<'a> {
         }
         if old != new {
             add(BootChangeKind::Network, &format!("its network changes: {}", old.differences(&new)));
+            let problem = crate::repair::network::check(metal, record, &new).await.err();
+            entries
+                .warnings
+                .extend(problem.map(|it| format!("no network will change because of {}; {}", it.message, it.hint)));
         }
+        let subnet = self.wanted.made_from.as_deref().and_then(subnet_in).filter(|_| record.mode == Mode::Installer);
+        let subnet = subnet.filter(|subnet| Some(*subnet) != self.definition.settings.subnet);
+        entries
+            .warnings
+            .extend(subnet.map(|subnet| format!("its installer has set up {subnet}; change that on the node")));
         Ok(())
     }
 

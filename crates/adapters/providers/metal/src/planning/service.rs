@@ -31,7 +31,7 @@ pub(super) async fn plan_service(
     if lacking.is_empty() {
         return Ok(());
     }
-    let head = || all.iter().find(|head| Some(head.wanted.group.as_str()) == group)?.address();
+    let head = || all.iter().find(|head| head.is_in(group))?.address();
     let address = match (&status, group) {
         (Some(status), _) => status.serving.as_ref().map(|serving| *serving.server.ip()),
         (None, None) => Some(check_own_link(metal, &lacking).await?),

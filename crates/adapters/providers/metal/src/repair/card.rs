@@ -61,7 +61,11 @@ pub(crate) async fn replace(metal: &Metal, record: &Record, definition: &Definit
                 (&record.name, problem(&new, "it does not have the disk of the node, and nothing was written"));
             problem.hint(format!("correct `mac`, or install it: `muster up --replace {name} --allow-destroy={name}`"))
         };
-        let read = RescueOrder { mark: mark.clone(), read: vec![BOOT_FILE.to_owned()], ..RescueOrder::default() };
+        let read = RescueOrder {
+            mark: mark.clone(),
+            read: vec![BOOT_FILE.to_owned(), super::network::saved(BOOT_FILE)],
+            ..RescueOrder::default()
+        };
         let found = rescue.order(&new, &facts, read).await?.ok_or_else(missing)?;
         let write =
             found.files.into_iter().map(|(path, text)| (path, Redacted::new(with_card(text.expose(), new.mac))));

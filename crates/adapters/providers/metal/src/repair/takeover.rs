@@ -26,7 +26,7 @@ const AGENT_FOLDER: &str = "/var/lib/muster/";
 pub(crate) struct InstalledMachines<'a> {
     metal: &'a Metal,
     rescue: Rescue<'a>,
-    /// The machines without a record, with the addresses that they boot with.
+    /// The machines that are not taken over yet, with the addresses that they boot with.
     unknown: BTreeMap<Mac, Record>,
     /// Those of them that wait in the first stage, as the nodes that their disks show.
     waiting: Mutex<BTreeMap<Mac, (Record, Facts)>>,
@@ -47,7 +47,9 @@ impl<'a> InstalledMachines<'a> {
 
         for definition in &definitions {
             let refused = |text: &str| ProviderError::permanent("take over", format!("{} {text}", definition.mac));
-            if definition.mode == Mode::Diskless || machines.recorded(definition.mac)?.is_some() {
+            let recorded = machines.recorded(definition.mac)?;
+            let is_taken_over = recorded.as_ref().is_some_and(|record| !record.found_files.is_empty());
+            if definition.mode == Mode::Diskless || is_taken_over {
                 continue;
             }
             if definition.mode == Mode::Installer {
@@ -61,7 +63,10 @@ impl<'a> InstalledMachines<'a> {
             let name =
                 NodeName::new(definition.mac.to_string().replace(':', "-")).expect("it has only letters and dashes");
             let (target, image) = (Target { definition, name: &name, address }, machines.rescue.image.clone());
-            machines.unknown.insert(definition.mac, new_record(metal, &target, ClientToken::new(""), image).await?);
+            let record = new_record(metal, &target, ClientToken::new(""), image).await?;
+            machines
+                .unknown
+                .insert(definition.mac, Record { first_mac: recorded.and_then(|it| it.first_mac), ..record });
         }
         Ok(machines)
     }
@@ -115,7 +120,7 @@ impl ClaimedHosts for InstalledMachines<'_> {
     async fn inspect(&self, host: &MachineBatch, files: &[&str]) -> Result<Option<HostClaim>, ProviderError> {
         let definition = self.definition(host)?;
         let Some(booted) = self.unknown.get(&definition.mac) else {
-            return Ok(self.recorded(definition.mac)?.map(claim));
+            return Ok(self.recorded(definition.mac)?.filter(|record| !record.found_files.is_empty()).map(claim));
         };
         let facts = self.rescue.boot(booted).await?;
         let read = files.iter().map(|name| format!("{AGENT_FOLDER}{name}")).chain([BOOT_FILE.to_owned()]).collect();
@@ -137,7 +142,11 @@ impl ClaimedHosts for InstalledMachines<'_> {
 
     async fn take_over(&self, host: &MachineBatch, handover: &Handover) -> Result<(), ProviderError> {
         let mac = self.definition(host)?.mac;
-        let Some((mut record, facts)) = self.waiting.lock().remove(&mac) else { return Ok(()) };
+        let Some((mut record, facts)) = self.waiting.lock().remove(&mac) else {
+            let Some(record) = self.recorded(mac)?.filter(|_| !handover.files.is_empty()) else { return Ok(()) };
+            self.metal.records.update(&record.id(), |record| record.found_files.clear())?;
+            return Err(problem(&record, "it has the keys of an earlier takeover").hint("run the command again"));
+        };
         let order = RescueOrder {
             mark: Some(Marks::of(&record.token).finished),
             write: handover.files.iter().map(|(name, text)| (format!("{AGENT_FOLDER}{name}"), text.clone())).collect(),
@@ -147,7 +156,14 @@ impl ClaimedHosts for InstalledMachines<'_> {
         self.rescue.order(&record, &facts, order).await?.ok_or_else(|| problem(&record, "its disk has gone"))?;
         record.tags.clone_from(&handover.tags);
         // Services know a node with a replaced card by its first id.
-        record.first_mac = handover.id.as_ref().and_then(|id| id.as_str().split('-').next()?.parse().ok());
-        self.metal.records.put(&record)
+        let known = handover.id.as_ref().and_then(|id| id.as_str().split('-').next()?.parse().ok());
+        record.first_mac = record.first_mac.or(known);
+        self.metal.records.put(&record)?;
+
+        // Diskless nodes of the lost keys must not keep their machines from becoming new nodes.
+        let is_foreign = |other: &Record| record.tags.iter().any(|(key, value)| other.tags.get(key) != Some(value));
+        let mut lost =
+            self.metal.records.all()?.into_iter().filter(|other| other.mode == Mode::Diskless && is_foreign(other));
+        lost.try_for_each(|other| self.metal.records.remove(other.first_mac()))
     }
 }

@@ -49,12 +49,13 @@ async fn a_machine_stays_untouched_if_its_boot_service_fails() {
 async fn a_silent_machine_is_tried_in_the_other_mode_unless_the_file_names_one() {
     let (mut bench, rack) = with_running_machine().await;
     bench.metal.settings.boot_timeout = Some(Duration::from_secs(3));
-    for (mode, boots, is_uefi) in [(Some(settings::BootMode::Uefi), 1, true), (None, 2, false)] {
+    for (mode, boots, is_uefi) in [(Some(settings::BootMode::Uefi), 1, Some(true)), (None, 2, None)] {
         let (id, before) = (bench.claim("own", BMC), rack.events(1).len());
         let boot = bench.metal.records.update(&id, |record| record.boot.boot_mode = mode).unwrap().boot;
         bench.permit(BootChangeKind::Reset).await;
         bench.metal.wait_running(&id).await.unwrap_err();
         assert_eq!(rack.events(1)[before..].iter().filter(|event| event.contains("device Pxe")).count(), boots);
-        assert_eq!(bench.metal.bmcs.of(&boot).unwrap().unwrap().learned().is_uefi, Some(is_uefi));
+        assert_eq!(bench.metal.bmcs.of(&boot).unwrap().unwrap().learned().is_uefi, is_uefi);
     }
+    assert!(bench.metal.warnings.lock()[0].contains("`boot_mode: bios` is tried"));
 }

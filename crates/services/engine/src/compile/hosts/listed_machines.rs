@@ -76,17 +76,16 @@ pub(in crate::compile) fn describe(
         out.push(Diagnostic::error(codes::HOST, message, hint).at(span, "no such group"));
         return None;
     };
-    // The group of a node with the name on its label is in its record, which knows no prefix.
-    let is_found = |node: &muster_types::NodeName| {
-        if node.is_numbered() { node.group() == *found.prefix() } else { found.name == *found.prefix() }
-    };
-    let has_left = |node: &muster_types::NodeName| {
-        node.is_numbered() && node.group() == *found.prefix() && !found.names_host_as(node)
-    };
-    let mut named = spec.groups.iter().flat_map(GroupSpec::hosts).filter_map(|host| host.node.as_ref());
-    if named.any(|node| has_left(node) || found.names_host_as(node) && !is_found(node)) {
+    // Among names from labels, none is the first for good. Such a head is found by the group in its record.
+    let has_prefix = |node: &&muster_types::NodeName| node.group() == *found.prefix();
+    let mut named =
+        spec.groups.iter().flat_map(GroupSpec::hosts).filter_map(|host| host.node.as_ref()).filter(has_prefix);
+    let is_clear =
+        found.hosts().count() == 1 && found.name == *found.prefix() && named.all(|node| found.names_host_as(node));
+    if found.has_moved_hosts() && !is_clear {
         let message = format!("hosts cannot move into or out of `{}`, from which `{}` boots", found.name, own.name);
-        out.push(Diagnostic::error(codes::UNSUPPORTED, message, "remove their `node`").at(span, "this group"));
+        let hint = "remove their `node`, or give the head a group of its own";
+        out.push(Diagnostic::error(codes::UNSUPPORTED, message, hint).at(span, "this group"));
     }
     Some(Spanned { value: found.name.clone(), span })
 }

@@ -56,7 +56,7 @@ impl Compiled {
                 [
                     ("name", Value::from(node.as_str())),
                     ("group", Value::from(group_name.as_str())),
-                    ("index", Value::from(node.index().unwrap_or(1))),
+                    ("index", node.index().map_or(Value::UNDEFINED, Value::from)),
                     ("address", Value::from(addresses[0].as_str())),
                     ("addresses", addresses.iter().map(|address| Value::from(address.as_str())).collect()),
                 ]

@@ -14,6 +14,8 @@ use crate::run::fault::Stop;
 pub(super) struct BootOrders {
     pub(super) wanted: Vec<WantedMachine>,
     pub(super) changes: Vec<BootChange>,
+    /// Of a change of a running system. It is reported last, so that the nodes still get their revocations.
+    pub(super) failure: parking_lot::Mutex<Option<EngineError>>,
 }
 
 #[async_trait]
@@ -22,8 +24,13 @@ impl Orders for BootOrders {
         let Execution { run, desired, orders, token, .. } = *execution;
         let work = async {
             match (stage, self.of_round(orders.round)) {
-                (Stage::BeforeNodes, Some(changes)) => begin(run, desired, &self.wanted, &changes).await,
-                (Stage::End, _) => finish(run).await,
+                (Stage::BeforeNodes, Some(changes)) => {
+                    begin(run, desired, &self.wanted, &changes).await?;
+                    let failure = change_systems(run, &self.wanted, &changes).await.err();
+                    *self.failure.lock() = failure;
+                    Ok(())
+                }
+                (Stage::End, _) => finish(run).await.and_then(|()| self.failure.lock().take().map_or(Ok(()), Err)),
                 _ => Ok(()),
             }
         };
@@ -66,13 +73,18 @@ async fn begin(
         };
         return Err(failed(provider)(ProviderError::permanent("change the image", fault.reason).hint(fault.hint)));
     }
+    run.hold.check()?;
+    boot.approve(wanted, changes).await.map_err(failed(provider))
+}
+
+async fn change_systems(run: &Run<'_>, wanted: &[WantedMachine], changes: &[BootChange]) -> Result<(), EngineError> {
+    let Some((provider, boot)) = run.config.providers.network_boot() else { return Ok(()) };
     for change in changes.iter().filter(|change| change.kind == BootChangeKind::Card) {
         let text =
             format!("waiting while {} boots from the network for its repair, and then from its disk", change.name);
         run.emitter.warn(None, text).await;
     }
-    run.hold.check()?;
-    boot.approve(wanted, changes).await.map_err(failed(provider))
+    boot.change_systems(wanted, changes).await.map_err(failed(provider))
 }
 
 /// After the nodes were processed, since a node that serves others may be new.

@@ -30,7 +30,7 @@ pub(super) async fn observe(
     let new: BTreeSet<&NodeName> = new.map(|action| &action.node).collect();
     let wanted = |node: &DesiredNode| WantedMachine {
         name: node.name.clone(),
-        group: if node.name.is_numbered() { node.name.group().to_string() } else { node.group.to_string() },
+        group: node.group.to_string(),
         made_from: listed_definition(node, &prepared.observation, &config.providers),
         is_new: new.contains(&node.name),
         is_selected: config.policy.asks_for(&node.name),
@@ -51,7 +51,11 @@ pub(super) fn plan(config: &EngineConfig, BootObservation { wanted, differences 
         changes.retain(|change| change.kind == BootChangeKind::Service);
     }
     let entries = changes.iter().map(entry).collect();
-    ResourcePlan { warnings, orders: Some(Box::new(BootOrders { wanted, changes })), ..ResourcePlan::of(entries) }
+    ResourcePlan {
+        warnings,
+        orders: Some(Box::new(BootOrders { wanted, changes, failure: None.into() })),
+        ..ResourcePlan::of(entries)
+    }
 }
 
 fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange {

@@ -1,13 +1,13 @@
 #!/bin/sh
 # Changes the network of this node, and takes that back unless the owner confirms it. Its folder has the list `paths`, those
-# files below `old` and `new`, and the lists `cards` and `addresses` of what must exist.
+# files below `new`, its `addresses`, and the `peers` that it must reach.
 set -eu
 cd "${0%/*}"
 unit=muster-router.service
 exec 9<.
 flock 9
 
-is_as() { if [ -e "$1$2" ]; then cmp -s "$1$2" "$2"; else [ ! -e "$2" ]; fi; }
+at_boot=/etc/systemd/system/muster-network-undo.service
 
 # systemd-networkd neither changes a bond or VLAN that exists, nor undoes the settings that have left a file.
 undo() { # SIDE PATH
@@ -34,22 +34,37 @@ switch_to() {
     if grep -q router paths && [ -e /etc/systemd/system/$unit ]; then systemctl --quiet enable --now $unit; fi
 }
 
+end_trial() {
+    systemctl --quiet --no-reload disable "${at_boot##*/}"
+    rm -f $at_boot tried
+    sync "${at_boot%/*}"
+}
+
 case $1 in
-unedited) while read -r path; do is_as old "$path" || is_as new "$path" || exit 1; done <paths ;;
-cards) while read -r name; do [ -e "/sys/class/net/$name" ] || exit 1; done <cards ;;
 try)
+    while read -r path; do [ ! -e "$path" ] || cp "$path" "old$path"; done <paths
+    printf '%s\n' '[Service]' Type=oneshot "ExecStart=/bin/sh $0 revert" '[Install]' WantedBy=multi-user.target >$at_boot
+    systemctl --quiet --no-reload enable "${at_boot##*/}"
+    sync -f . $at_boot
     switch_to new
     touch tried
     ;;
 confirm)
+    [ ! -e confirmed ] || exit 0
     test -e tried
     while read -r name address; do ip -4 -brief address show "$name" | grep -q " UP .* $address" || exit 1; done <addresses
-    systemctl stop muster-network-revert.timer || true
+    while read -r address mtu; do ping -c 1 -W 2 -M 'do' -s $((mtu - 28)) "$address"; done <peers
+    # A router need not answer a ping, but ARP.
+    grep -rh ^Gateway= new | while IFS='=' read -r _ gateway; do
+        ping -c 1 -W 2 "$gateway" || ip neighbour show "$gateway" | grep -q REACHABLE
+    done
+    end_trial
     touch confirmed
+    systemctl stop muster-network-revert.timer || true
     ;;
 revert)
-    [ ! -e confirmed ] || exit 0
-    rm -f tried
+    [ -e $at_boot ] || exit 0
     switch_to old
+    end_trial
     ;;
 esac
