@@ -49,6 +49,12 @@ fn the_commands_of_the_guide_to_the_controller_work() {
 }
 
 #[test]
+fn the_commands_of_the_guide_to_changes_work() {
+    require_nodes();
+    assert!(follow("docs/guides/changes.md", &new_sandbox()) > 2);
+}
+
+#[test]
 fn the_commands_of_the_guide_for_teams_work() {
     require_nodes();
     assert!(follow("docs/guides/teams.md", &new_sandbox()) > 4);

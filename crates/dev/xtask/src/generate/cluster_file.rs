@@ -67,7 +67,7 @@ const PROVIDERS: [Provider; 8] = [
     Provider { name: "qemu", page: "../guides/qemu.md#settings", example: "qemu: { disks: [20G, 100G] }" },
     Provider { name: "metal", page: "../guides/metal.md#settings", example: "metal: { console: \"ttyS1,115200\" }" },
     Provider { name: "ec2", page: "ec2.md#settings", example: "ec2: { spot: true }" },
-    Provider { name: "ssh", page: "../guides/existing-machines.md#settings", example: "ssh: { user: ops }" },
+    Provider { name: "ssh", page: "../reference/hosts.md#settings", example: "ssh: { user: ops }" },
     Provider { name: "openstack", page: "../guides/openstack.md#settings", example: "openstack: { cloud: campus }" },
     Provider {
         name: "invited",
