@@ -199,7 +199,7 @@ fn place_one(written: Written, groups: &[GroupSpec], out: &mut Vec<Diagnostic>) 
     let is_label = |host: &muster_spec::HostSpec| host.mac.is_some() && host.node.as_ref() == Some(&found);
     if node.is_none() && groups.iter().flat_map(GroupSpec::hosts).any(is_label) {
         let message = format!("the node of the volume `{}` depends on the order of the hosts", name.value);
-        out.push(mistake(message, &format!("name it, as in `node: {found}`"), name.span));
+        out.push(mistake(message, format!("name it, as in `node: {found}`"), name.span));
     }
     if node.is_none() && permanent.any(|(_, other)| other != group) {
         let message = format!("the node of the volume `{}` depends on the order of the groups", name.value);

@@ -83,6 +83,9 @@ impl Servers {
     async fn fixture(&self, sandbox: &Sandbox, images: &Path) -> Fixture {
         let tree = |text: &str| muster_doc::parse(&mut muster_doc::SourceMap::default(), "test", text).0;
         let (servers, folder) = (self.clone(), sandbox.work().join("provider"));
+        // Without a BMC, the console is only an earlier recording.
+        fs_err::create_dir_all(folder.join("consoles")).unwrap();
+        fs_err::write(folder.join("consoles/52:54:00:93:01:01"), "a line\n".repeat(9)).unwrap();
         let context = OpenContext {
             scope: "contract".to_owned(),
             documents: Documents::in_memory(),

@@ -106,3 +106,11 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
     });
     discovery.wait().success();
 }
+
+#[test]
+#[ignore = "soak metal-scripted"]
+fn a_router_admits_nobody_also_after_its_removal() {
+    let script = muster_testkit::guide::scripts(&["recipes/site/functions", "metal/router"]);
+    let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/../adapters/providers/metal/src/node_network");
+    muster_testkit::guide::run_script(&Sandbox::new(PROGRAM).with_images(), &format!("sources={sources}\n{script}"));
+}

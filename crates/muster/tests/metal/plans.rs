@@ -14,7 +14,9 @@ fn with_hosts(options: &str, settings: &str, group: &str) -> Owner {
 fn the_example_and_the_guide_are_valid() {
     let sandbox = Sandbox::new(PROGRAM);
     let guide = muster_testkit::guide::blocks(include_str!("../../../../docs/guides/metal.md"));
-    for file in [include_str!("../../../../examples/metal/cluster.yaml"), &guide[0].text] {
+    let networks = guide.iter().find(|block| block.text.contains("router: true")).unwrap();
+    let networks = format!("cluster: rack\nprovider: metal\n{}", networks.text);
+    for file in [include_str!("../../../../examples/metal/cluster.yaml"), &guide[0].text, &networks] {
         sandbox.write("cluster.yaml", file);
         assert_prints(&sandbox.muster(&["validate"]).success(), "2 nodes");
     }

@@ -21,12 +21,15 @@ struct Known {
     refused_at: Option<Timestamp>,
 }
 
+/// The address, the user, and `Learned::is_uefi`.
+type Access = (BmcAddress, String, Option<bool>);
+
 pub(crate) struct Bmcs {
     settings: Settings,
     secrets: muster_provider::Credentials,
     /// By the address of the BMC.
     documents: Documents,
-    open: Mutex<BTreeMap<(BmcAddress, String, Option<bool>), Bmc>>,
+    open: Mutex<BTreeMap<Access, Bmc>>,
 }
 
 impl Bmcs {

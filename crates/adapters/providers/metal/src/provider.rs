@@ -63,15 +63,13 @@ impl Provider for Metal {
     }
 
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
-        if let Some(folder) = wanted.iter().flat_map(|batch| &batch.shared_folders).next() {
-            let message = format!("physical machines cannot share {} without a file server", folder.display());
-            return Err(ProviderError::permanent("create", message).hint("share it by a volume with NFS"));
-        }
+        wanted.iter().flat_map(|batch| &batch.shared_folders).try_for_each(|folder| refuse_sharing(folder))?;
         muster_provider::require_static(&self.program, "the machines")?;
         Ok(Vec::new())
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {
+        request.shared_folders.iter().try_for_each(|folder| refuse_sharing(folder))?;
         Ok(claim::claim(self, request).await?.machine(MachineState::Creating, None))
     }
 
@@ -121,6 +119,11 @@ impl Provider for Metal {
         self.own_service.stop().await.and_then(|()| muster_sys::user::remove_tree(&self.folder)).map_err(failed)?;
         Ok(self.documents.clear()?)
     }
+}
+
+fn refuse_sharing(folder: &std::path::Path) -> Result<(), ProviderError> {
+    let message = format!("physical machines cannot share {} without a file server", folder.display());
+    Err(ProviderError::permanent("create", message).hint("share it by a volume with NFS"))
 }
 
 #[async_trait]

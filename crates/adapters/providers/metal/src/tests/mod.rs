@@ -4,6 +4,7 @@ mod health;
 mod orders;
 mod plans;
 mod power;
+mod released;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
