@@ -95,6 +95,7 @@ const ELSEWHERE: [&str; 28] = [
     "import-occopus",
     "logs-journal",
     "logs-journal-line",
+    "metal-bmc",
     "metal-discover",
     "metal-rollback",
     "node-update-dry-run",

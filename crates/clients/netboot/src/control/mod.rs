@@ -76,11 +76,15 @@ pub fn control_routes(service: BootService) -> Router {
         .with_state(service)
 }
 
-async fn hold(State(service): State<BootService>, Query(query): Query<HoldQuery>) -> Json<()> {
+async fn hold(
+    State(service): State<BootService>,
+    query: Result<Query<HoldQuery>, QueryRejection>,
+) -> Result<Json<()>, BootError> {
+    let Query(query) = query.map_err(|_| BootError::request("`order` is missing"))?;
     if !query.order.is_empty() {
         crate::holds::hold(&service.shared, &query.order).await;
     }
-    Json(())
+    Ok(Json(()))
 }
 
 async fn extend(State(service): State<BootService>, body: bytes::Bytes) -> Result<Json<()>, BootError> {
