@@ -82,7 +82,7 @@ const COMMANDS: [(&str, &str); 62] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 28] = [
+const ELSEWHERE: [&str; 29] = [
     "chaos",
     "chaos-line",
     "data-check",
