@@ -197,7 +197,7 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
     assert_prints(&owner.muster("up").success(), "neither a TPM nor UEFI variables");
     owner.rack.order("reset 1");
     wait_for("the remedy", LONGEST, || {
-        owner.muster("status").stdout.contains("waits to be enrolled again").then_some(())
+        owner.muster("status").stdout.contains("booted without its identity").then_some(())
     });
     owner.muster("up").success();
     assert_eq!(owner.on("web-1", "hostname").success().stdout, "web-1\n");
