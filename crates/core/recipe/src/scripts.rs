@@ -137,6 +137,7 @@ systemctl enable --quiet $unit
 since=$(date +%s)
 if ! systemctl --quiet $action $unit 2>/dev/null; then
   echo "$unit does not start:" >&2
+  journalctl --sync || true
   journalctl --quiet --output=cat --since=@"$since" --unit=$unit | tail -n 18 >&2
   exit 1
 fi

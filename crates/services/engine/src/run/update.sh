@@ -64,6 +64,7 @@ else
     # In a unit of its own, so that a lost connection does not leave packages half installed.
     since=$(date +%s) result=0
     systemd-run --quiet --wait --collect --unit=muster-update sh -c "$install" || result=$?
+    journalctl --sync || true
     journalctl --quiet --output=cat --since="@$since" _SYSTEMD_UNIT=muster-update.service
     exit $result
 fi
