@@ -1,10 +1,12 @@
 //! Sends files to hosts: hashes and compresses each file once for all hosts.
 
 use std::fs::File;
+use std::io::Seek as _;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
 use aws_lc_rs::digest;
 use muster_types::shell::quote;
@@ -13,8 +15,9 @@ use tokio::sync::OnceCell;
 use crate::session::{RemoteFile, Session};
 use crate::{Problem, SshError};
 
-/// Smaller files are not compressed.
-const PACKED_FROM: u64 = 16 << 10;
+/// A link that carries so many bytes within `TRIAL` is faster than `gzip`. Smaller files are not compressed.
+const TRIAL_BYTES: u64 = 12 << 20;
+const TRIAL: Duration = Duration::from_millis(500);
 
 const DOWNLOAD: &str = include_str!("download.sh");
 
@@ -24,7 +27,7 @@ pub struct Payload {
     /// Lower-case hex of SHA-256.
     sha256: String,
     size: u64,
-    /// Created for the first transfer, without a name, so that nothing is left behind. `None` inside: this machine has no `gzip`.
+    /// Created for the first slow transfer, without a name, so that nothing is left behind. `None` inside: this machine has no `gzip`.
     packed: OnceCell<Option<File>>,
 }
 
@@ -145,14 +148,38 @@ impl Session {
 }
 
 impl Transfer<'_> {
-    /// Sends the file from this machine.
+    /// Sends the file from this machine. On a slow link, it begins again with the compressed file.
     pub(crate) async fn upload(&self) -> Result<(), SshError> {
-        let Self { session, payload, head, has_gzip } = self;
-        let packed = if *has_gzip && payload.size >= PACKED_FROM { payload.packed().await } else { None };
-        let (path, unpack) = packed.map_or_else(|| (payload.path.clone(), "cat"), |path| (path, "gzip -dc"));
-        let unreadable = |error: std::io::Error| SshError::new(session.name(), Problem::Failed, error.to_string());
-        let file = fs_err::tokio::File::open(path).await.map_err(unreadable)?;
-        let file = tokio::io::BufReader::with_capacity(1 << 20, file);
+        let plain = self.open(&self.payload.path)?;
+        if !self.has_gzip || self.payload.size <= TRIAL_BYTES {
+            return self.feed(plain, "cat").await;
+        }
+
+        let mut progress = plain.try_clone();
+        let if_slow = async {
+            if !self.payload.packed.initialized() {
+                tokio::time::sleep(TRIAL).await;
+                progress.as_mut().ok()?.stream_position().ok().filter(|sent| *sent < TRIAL_BYTES)?;
+            }
+            self.payload.packed().await
+        };
+        let packed = tokio::select! {
+            biased;
+            // The host removes an incomplete copy, and a cancelled compression can be repeated.
+            Some(packed) = if_slow => packed,
+            result = Box::pin(self.feed(plain, "cat")) => return result,
+        };
+        self.feed(self.open(&packed)?, "gzip -dc").await
+    }
+
+    fn open(&self, path: &Path) -> Result<File, SshError> {
+        let unreadable = |error: std::io::Error| SshError::new(self.session.name(), Problem::Failed, error.to_string());
+        Ok(fs_err::File::open(path).map_err(unreadable)?.into_parts().0)
+    }
+
+    async fn feed(&self, file: File, unpack: &str) -> Result<(), SshError> {
+        let Self { session, head, .. } = self;
+        let file = tokio::io::BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
         session.feed(&format!("{head}content() {{ {unpack}; }}\n{TAKE}"), file).await?.text().map(drop)
     }
 

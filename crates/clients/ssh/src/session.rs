@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Weak};
 
 use muster_types::Redacted;
-use tokio::io::{AsyncRead, AsyncWriteExt as _};
+use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 
@@ -111,7 +111,7 @@ impl Session {
     }
 
     /// Runs a script that reads its standard input. It is visible in the host's process list, so it must not contain secrets.
-    pub(crate) async fn feed(&self, script: &str, input: impl AsyncRead + Unpin) -> Result<Output, SshError> {
+    pub(crate) async fn feed(&self, script: &str, input: impl AsyncBufRead + Unpin) -> Result<Output, SshError> {
         let raw = self.execute(&as_argument(script), input).await?;
         match raw.code {
             Some(code) if code != 255 => Ok(Output { host: self.name(), code, stdout: raw.stdout, stderr: raw.stderr }),
@@ -157,7 +157,7 @@ impl Session {
     }
 
     /// Runs one line of the log-in shell with the session's rights.
-    pub(crate) async fn execute(&self, line: &str, mut input: impl AsyncRead + Unpin) -> Result<Raw, SshError> {
+    pub(crate) async fn execute(&self, line: &str, mut input: impl AsyncBufRead + Unpin) -> Result<Raw, SshError> {
         let _one = self.shared.commands.acquire().await;
         let failed = |error: std::io::Error| SshError::new(self.name(), Problem::NoProgram, error.to_string());
         let (prefix, password) = match &self.rights {
@@ -178,7 +178,7 @@ impl Session {
             {
                 return;
             }
-            tokio::io::copy(&mut input, &mut stdin).await.ok();
+            tokio::io::copy_buf(&mut input, &mut stdin).await.ok();
             stdin.shutdown().await.ok();
         };
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());

@@ -13,11 +13,15 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
         lab.hosts.run(host, "rm -f /usr/bin/curl /usr/bin/wget");
     }
     for host in names {
-        lab.replace_program(host, "gzip", "touch /srv/uploaded; exec /bin/gzip \"$@\"");
+        lab.replace_program(
+            host,
+            "head",
+            r#"case $1$2 in -c????????*) touch /srv/downloaded ;; esac; exec /bin/head "$@""#,
+        );
     }
     lab.describe("hosts: ['a[1-4]']");
     let up = lab.muster("up").success();
-    let uploads = names.iter().filter(|host| lab.try_on(host, "test -e /srv/uploaded")).count();
+    let uploads = names.iter().filter(|host| lab.try_on(host, "test ! -e /srv/downloaded")).count();
     // Hosts wait 20 s for each other.
     assert!(uploads as u64 <= 1 + up.elapsed.as_secs() / 20, "{uploads} uploads: {up}");
     assert!(!names.iter().any(|host| lab.try_on(host, "pgrep -f 'serve-[p]rogram'")));
@@ -29,7 +33,7 @@ fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
     for host in ["a1", "a2"] {
         lab.replace_program(host, "curl", "echo another program");
     }
-    for name in ["curl", "gzip"] {
+    for name in ["curl", "openssl"] {
         lab.replace_program("a3", name, &format!("head -c 100000; {GO_OFFLINE}; sleep 600"));
     }
     lab.describe("hosts: ['a[1-3]']");
@@ -38,4 +42,16 @@ fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
     lab.bring_online("a3");
     lab.muster("down --yes").success();
     assert_eq!(lab.hosts.run("a3", TRACES), "");
+}
+
+#[test]
+fn a_slow_upload_begins_again_with_compression() {
+    let lab = Lab::on(SshHosts::new(1, 0));
+    let stall =
+        "case $(readlink /proc/$$/fd/1) in */muster.new.*) until [ -e /srv/packed ]; do sleep 0.1; done ;; esac";
+    lab.replace_program("a1", "cat", &format!("{stall}; exec /bin/cat \"$@\""));
+    lab.replace_program("a1", "gzip", "touch /srv/packed; exec /bin/gzip \"$@\"");
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+    assert_eq!(lab.hosts.run("a1", "test -e /srv/packed && ls /usr/local/lib/muster"), "muster\nsupervise\n");
 }
