@@ -9,6 +9,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_operations::ansible::play::{Play, PlayResult};
+use muster_remote::contexts::Contexts;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -56,7 +57,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(Args { nodes, playbook, options }: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let collects_results = !context.printer.is_text();
-    let play = Play { playbook, options, program: nested::program(context)?.words, collects_results };
+    let is_remote = !context.is_direct && Contexts::read()?.choose(context.controller.as_deref())?.is_some();
+    let play = Play { playbook, options, program: nested::program(context)?.words, collects_results, is_remote };
     play.check()?;
     let inventory = super::inventory::read(&nodes, context).await?;
     let (status, mut nodes) = play.run(&inventory, |text| context.reporter.warning(text)).await?;

@@ -33,7 +33,7 @@ const PLAYBOOK: &str = r#"
 "#;
 const TEMPLATE: &str = "{{ inventory_hostname }} {{ port + 1 }} {{ ansible_facts.distribution }} {{ groups.core | join(',') }} {{ motto }}\n";
 
-/// Returns the command that puts Ansible on the path.
+/// Returns the command that puts Ansible on the path. The shell script `mitogen` selects that strategy.
 pub(crate) fn with_ansible(sandbox: &Sandbox, environment: &str, libraries: &[&str]) -> String {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), environment, libraries);
     for name in ["playbook", "inventory"] {
@@ -41,6 +41,11 @@ pub(crate) fn with_ansible(sandbox: &Sandbox, environment: &str, libraries: &[&s
         let path = sandbox.write(&format!("bin/ansible-{name}"), &script);
         fs_err::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
     }
+    let plugins = python.with_file_name("../lib/*/site-packages/ansible_mitogen/plugins/strategy");
+    sandbox.write(
+        "mitogen",
+        &format!("export ANSIBLE_STRATEGY=mitogen_linear ANSIBLE_STRATEGY_PLUGINS=$(echo {})", plugins.display()),
+    );
     "export PATH=$PWD/bin:$PATH".to_owned()
 }
 
@@ -51,20 +56,27 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
     sandbox.write("app.j2", TEMPLATE);
     let missing = shell(&sandbox, "program=$(command -v muster); PATH=/none $program play '*' site.yml").exits(1);
     assert_says(&missing, "pipx install ansible-core");
-    let path = with_ansible(&sandbox, "ansible-1", &["ansible-core==2.19.15"]);
+    let path = with_ansible(&sandbox, "ansible-2", &["ansible-core==2.19.15", "mitogen==0.3.54"]);
     let run = |line: &str| shell(&sandbox, &format!("{path}; {line}"));
 
     assert_says(&run("muster play core-2 site.yml").success(), "PLAY RECAP");
     let fetched = fs_err::read_to_string(sandbox.work().join("fetched/core-2/etc/app.conf")).unwrap();
     assert!(fetched.starts_with("core-2 82 Debian core-1,core-2 a {{"), "{fetched}");
     run("muster exec core-1 -- test ! -e /etc/app.conf").success();
-    let results = run("muster play @core site.yml --json").success().json();
+    let results = run(". ./mitogen; muster play @core site.yml --json").success().json();
     let changed: Vec<_> =
         results["nodes"].as_array().unwrap().iter().map(|it| json!([it["node"], it["changed"]])).collect();
     assert_eq!(json!(changed), json!([["core-1", 5], ["core-2", 0], ["localhost", 0]]));
-    assert_eq!(run("muster exec core-2 -- sh -c 'stat -c %U /home/eva/note; cat /srv/handled'").stdout, "eva\nran\n");
+    let files = "sh -c 'stat -c %U /home/eva/note; cat /srv/handled'";
+    for node in ["core-1", "core-2"] {
+        assert_eq!(run(&format!("muster exec {node} -- {files}")).stdout, "eva\nran\n");
+    }
     let audit = run("muster audit --json").success().stdout;
     assert!(audit.contains("site.yml") && !audit.contains("logged"), "{audit}");
+
+    sandbox
+        .write("parent.yml", "[{ hosts: all, gather_facts: false, tasks: [shell: grep mitogen /proc/$PPID/cmdline] }]");
+    run(". ./mitogen; muster play core-1 parent.yml").success();
 
     sandbox.write("ping.yml", "[{ hosts: all, gather_facts: false, tasks: [ping: ] }]");
     assert_says(&run("muster play bare-1 ping.yml").exits(2), "lab:bare-1 lacks python3");
@@ -89,8 +101,10 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
     assert_says(&run(log_in).success(), "bare-1\n");
 
     run("muster node stop core-1").success();
-    let results = run("muster play core-1 ping.yml --json").exits(4).json();
-    assert!(results["nodes"][0]["error"].as_str().unwrap().contains("core-1 is stopped"), "{results}");
+    for strategy in ["", ". ./mitogen;"] {
+        let results = run(&format!("{strategy} muster play core-1 ping.yml --json")).exits(4).json();
+        assert!(results["nodes"][0]["error"].as_str().unwrap().contains("core-1 is stopped"), "{results}");
+    }
 }
 
 #[test]

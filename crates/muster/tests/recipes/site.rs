@@ -146,7 +146,7 @@ fn health_shows_the_effects_of_rules_journals_and_copies() {
 #[ignore = "soak site"]
 fn playbooks_give_the_same_results_as_over_ssh() {
     let sandbox = new_sandbox();
-    crate::playbooks::with_ansible(&sandbox, "ansible-collections-1", &["ansible==12.*"]);
+    crate::playbooks::with_ansible(&sandbox, "ansible-collections-2", &["ansible==12.*", "mitogen==0.3.54"]);
     run_script(&sandbox, "play");
 }
 

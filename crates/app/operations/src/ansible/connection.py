@@ -16,33 +16,6 @@ from ansible.module_utils.common.text.converters import to_bytes
 from ansible.plugins.connection import ConnectionBase
 from ansible.utils.display import Display
 
-DOCUMENTATION = """
-name: exec
-short_description: Runs tasks through the agents of Muster
-description: Runs tasks through the agents of Muster.
-options:
-  node:
-    description: The node, as CLUSTER:NODE.
-    vars: [{name: muster_node}]
-  host:
-    description: The address, by which a task may be delegated to a node.
-    vars: [{name: inventory_hostname}, {name: ansible_host}, {name: ansible_ssh_host}]
-  port:
-    description: The port of sshd at that address.
-    type: integer
-    vars: [{name: ansible_port}, {name: ansible_ssh_port}]
-  remote_user:
-    description: The user of the node.
-    default: root
-    vars: [{name: ansible_user}, {name: ansible_ssh_user}]
-    keyword: [{name: remote_user}]
-  pipelining:
-    description: Whether modules are sent as the input of Python, instead of as files.
-    type: boolean
-    default: true
-    vars: [{name: ansible_pipelining}]
-"""
-
 UNREACHABLE = 255
 NOT_FOUND = 127
 SSH_PORT = 22
@@ -51,24 +24,25 @@ PROMPT_TIMEOUT_S = 120
 READ_COMMAND = 'cd 2>/dev/null; IFS= read -r line && eval "$(printf %b "$line")"'
 
 
+def node_of(connection: ConnectionBase) -> str:
+    if connection.get_option("node"):
+        return str(connection.get_option("node"))
+    with open(os.path.join(os.environ["MUSTER_PLAY"], "addresses"), encoding="utf-8") as file:
+        for address, port, node in map(str.split, file):
+            if (address, int(port)) == (connection.get_option("host"), connection.get_option("port") or SSH_PORT):
+                return node
+    raise AnsibleConnectionFailure("this host is not a node; set `ansible_connection: ssh` for it")
+
+
 class Connection(ConnectionBase):  # type: ignore[misc]
     # `synchronize` refuses names that it does not know, and asks `ssh` for further options.
     transport = "paramiko"
     has_pipelining = True
 
     def _connect(self) -> Connection:
-        self._node()
+        node_of(self)
         self._connected = True
         return self
-
-    def _node(self) -> str:
-        if self.get_option("node"):
-            return str(self.get_option("node"))
-        with open(os.path.join(os.environ["MUSTER_PLAY"], "addresses"), encoding="utf-8") as file:
-            for address, port, node in map(str.split, file):
-                if (address, int(port)) == (self.get_option("host"), self.get_option("port") or SSH_PORT):
-                    return node
-        raise AnsibleConnectionFailure("this host is not a node; set `ansible_connection: ssh` for it")
 
     def _run(
         self,
@@ -78,7 +52,7 @@ class Connection(ConnectionBase):  # type: ignore[misc]
         has_prompt: bool = False,
     ) -> tuple[int, bytes, bytes]:
         user = self.get_option("remote_user") or "root"
-        words = ["sh", os.path.join(os.environ["MUSTER_PLAY"], "muster"), "exec", self._node()]
+        words = ["sh", os.path.join(os.environ["MUSTER_PLAY"], "muster"), "exec", node_of(self)]
         words += [] if user == "root" else ["--user", user]
         words += ["--", "sh", "-c", READ_COMMAND, os.environ["MUSTER_PLAYBOOK"]]
         line = command.replace("\\", "\\\\").replace("\n", "\\n").encode(errors="surrogateescape")
@@ -136,7 +110,7 @@ class Connection(ConnectionBase):  # type: ignore[misc]
             for name, package in ((b"python", "python3"), (b"sudo", "sudo")):
                 if name in errors:
                     Display().warning(
-                        f"{self._node()} lacks {package}: add it to `packages` under `cloud_init` of its "
+                        f"{node_of(self)} lacks {package}: add it to `packages` under `cloud_init` of its "
                         "group, and run `muster up`"
                     )
         return code, output, errors

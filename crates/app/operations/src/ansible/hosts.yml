@@ -1,6 +1,7 @@
 # Gives hosts.py the addresses of the user's inventory, with their templates evaluated. It connects to no host.
 - hosts: all
   gather_facts: false
+  strategy: linear
   tags: [always]
   tasks:
     - ansible.builtin.debug:

@@ -20,9 +20,11 @@ use super::inventory::{Connection, Inventory, SSH_PORT};
 use super::project::{Project, missing_ansible};
 
 /// The collection `muster.agent`. Ansible finds it on Python's path, so the user's own paths for plugins stay as they are.
-const PLUGINS: [(&str, &str); 3] = [
+const PLUGINS: [(&str, &str); 5] = [
     ("ansible_collections/muster/agent/plugins/callback/hosts.py", include_str!("hosts.py")),
-    ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("connection.py")),
+    ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("plugin.py")),
+    ("muster_connection.py", include_str!("connection.py")),
+    ("muster_mitogen.py", include_str!("with_mitogen.py")),
     ("ansible_collections/muster/agent/plugins/callback/results.py", include_str!("results.py")),
 ];
 
@@ -34,6 +36,8 @@ pub struct Play {
     pub program: Vec<String>,
     /// Returns the results instead of printing Ansible's output.
     pub collects_results: bool,
+    /// Whether a controller runs the commands.
+    pub is_remote: bool,
 }
 
 /// The numbers of tasks with each result on one host.
@@ -111,6 +115,7 @@ impl Play {
         let words: Vec<String> = self.program.iter().map(|word| quote(word)).collect();
         let program = format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "));
         write(folder, &[("muster", &program), ("bin/ssh", include_str!("ssh.sh"))], 0o700)?;
+        write(folder, &[("mitogen-ssh", include_str!("mitogen_ssh.sh"))], 0o700)?;
         write(
             folder,
             &[("addresses", &addresses(inventory)), ("listing/hosts.yml", include_str!("hosts.yml"))],
@@ -132,6 +137,7 @@ impl Play {
             command.env(variable, std::env::join_paths(all).map_err(anyhow::Error::from)?);
         }
         command.env("MUSTER_PLAY", folder).env("MUSTER_PLAYBOOK", &self.playbook);
+        command.env("MUSTER_PLAY_REMOTE", if self.is_remote { "1" } else { "" });
         Ok(command)
     }
 

@@ -48,6 +48,8 @@ results inside ansible-playbook site.yml > over-ssh
 expect 'got zeta primary .*deploy.* root .* n-2' cat over-ssh
 on '*' 'rm /home/deploy/.ssh/authorized_keys'
 results muster play '*' site.yml | diff over-ssh -
+# shellcheck source=/dev/null
+(. ./mitogen; results muster play '*' site.yml) | diff over-ssh -
 results muster play db-2 site.yml -- -i production/hosts | diff <(grep 'got zeta' over-ssh) -
 refused '"db-1".*password for sudo is incorrect' inside bash -o pipefail -c \
     'muster play db-1 site.yml --json -- -e ansible_become_password=wrong | tr -d "\n"'
