@@ -206,7 +206,7 @@ impl BootConfig {
         self.mistake().map_or(Ok(()), |reason| Err(BootError::Config { reason }))
     }
 
-    pub(crate) fn subnet(&self) -> Option<Ipv4Net> {
+    pub fn subnet(&self) -> Option<Ipv4Net> {
         match self.addressing {
             Addressing::Own { subnet, .. } => Some(subnet),
             Addressing::Proxy => None,

@@ -88,9 +88,11 @@ impl Interface {
         found.ok_or_else(|| BootError::NoAddress { interface: self.name.clone(), subnet })
     }
 
-    /// A port of a server, which no other program may have on this interface.
+    /// A port of a server, which no other program may have on this interface. Only broadcasts are shared, with the same
+    /// user's boot services at other addresses.
     pub(crate) fn udp_server(&self, address: Ipv4Addr, port: u16) -> Result<UdpSocket, BootError> {
         self.udp(SocketAddrV4::new(address, port), |socket| {
+            socket.set_reuse_port(address.is_broadcast())?;
             // Only root may exceed the system's limit.
             setsockopt(socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)
                 .or_else(|_| socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES))

@@ -223,7 +223,8 @@ impl BootService {
         store: impl Future<Output = std::io::Result<()>>,
     ) -> Result<Listeners, BootError> {
         let (address, own) = (place.server, *place.server.ip());
-        let of_dhcp = interface.udp_server(Ipv4Addr::UNSPECIFIED, dhcp::SERVER_PORT)?;
+        let of_renewals = interface.udp_server(own, dhcp::SERVER_PORT)?;
+        let of_dhcp = interface.udp_server(Ipv4Addr::BROADCAST, dhcp::SERVER_PORT)?;
         let of_proxy = interface.udp_server(own, dhcp::PROXY_PORT)?;
         let (of_tftp, of_http) = (interface.udp_server(own, tftp::PORT)?, interface.tcp_server(address)?);
         let probed = (place.gives_addresses && interface.has_link).then(Instant::now);
@@ -235,6 +236,7 @@ impl BootService {
         store.await?;
         let (supervisor, shared) = (Supervisor::new(), || Arc::clone(&self.shared));
         supervisor.spawn("DHCP", OnError::Shutdown, dhcp::serve(shared(), of_dhcp, address));
+        supervisor.spawn("DHCP renewals", OnError::Shutdown, dhcp::serve(shared(), of_renewals, address));
         supervisor.spawn("proxyDHCP", OnError::Shutdown, dhcp::serve(shared(), of_proxy, address));
         let tftp =
             tftp::Server { shared: shared(), interface: interface.clone(), address, supervisor: supervisor.clone() };

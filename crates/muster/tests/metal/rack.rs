@@ -140,3 +140,44 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
     owner.muster("state adopt --file cluster.yaml --yes").success();
     is_intact();
 }
+
+#[test]
+#[ignore = "soak metal-rack"]
+fn debian_13_gets_the_time_from_the_head_and_a_takeover_finds_secrets_and_missed_edits() {
+    let file = format!(
+        "{HEAD}, {OWN_DHCP}, dns: 10.93.0.53 }}
+vars: {{ time_group: head }}
+groups:
+  head: {{ image: debian-13, recipe: [baseline], hosts: [{}] }}
+  compute: {{ image: debian-13, recipe: baseline, metal: {{ diskless: true }}, hosts: [{}] }}",
+        host(1, "ipmi", "address: 10.93.0.5"),
+        host(2, "ipmi", "")
+    );
+    let owner = with_file(&file, "--machine bios,memory=2048,order=disk --machine bios,memory=2048");
+    let recipe = "secrets: { password: { bytes: 24 } }\nfiles: { /etc/ledger.conf: { template: conf } }";
+    owner.sandbox.write("recipes/ledger/recipe.yaml", recipe);
+    owner.sandbox.write("recipes/ledger/conf", "password={{ secrets.password }}\n");
+    let file = file.replace("[baseline]", "[baseline, ledger]");
+    owner.sandbox.write("cluster.yaml", &file);
+    owner.muster("up --yes").success();
+    assert_prints(&owner.on("compute-1", "chronyc waitsync 30; chronyc -n sources"), "^* 10.93.0.5");
+    let initramfs = owner.on("head-1", "lsinitramfs /boot/initrd.img-* | grep -e firmware/ -e microcode/").success();
+    for name in ["GenuineIntel.bin", "AuthenticAMD.bin", "firmware/bnx2x/", "firmware/qed/", "ice.pkg"] {
+        assert_prints(&initramfs, name);
+    }
+    let password = owner.on("head-1", "cat /etc/ledger.conf").success().stdout;
+
+    // As in a record of version 0.3, the new state has a `dns` that the node has never got.
+    let without_compute = file.rsplit_once('\n').unwrap().0;
+    owner.sandbox.write("cluster.yaml", without_compute);
+    owner.muster("up --yes").success();
+    fs_err::remove_dir_all(owner.sandbox.state()).unwrap();
+    owner.sandbox.write("cluster.yaml", &without_compute.replace("10.93.0.53", "10.93.0.54"));
+    owner.muster("state adopt --file cluster.yaml --yes").success();
+    assert_prints(&owner.muster("up --yes").success(), "does not match `dns`");
+    assert_prints(&owner.on("head-1", "cat /etc/resolv.conf; echo '# replace' >>/etc/resolv.conf"), "10.93.0.53");
+    assert_prints(&owner.muster("up --yes").success(), "+nameserver 10.93.0.54");
+    let files = owner.on("head-1", "cat /etc/ledger.conf /etc/resolv.conf").success().stdout;
+    assert_eq!(files, password + "nameserver 10.93.0.54\n");
+    assert!(!owner.muster("plan --detailed-exitcode").success().to_string().contains("does not match"));
+}

@@ -13,8 +13,13 @@ pub(crate) fn entry(number: u8) -> String {
 impl FirstStage<'_> {
     /// `None` unless the service answers with a success.
     pub(crate) fn ask(self, method: &str, path: &str, content: &str) -> Option<String> {
+        self.ask_as(self.1, method, path, content)
+    }
+
+    /// With the MAC address of the machine `card`.
+    pub(crate) fn ask_as(self, card: u8, method: &str, path: &str, content: &str) -> Option<String> {
         let (_inside, mut body) = (self.0.machines.enter(), Vec::new());
-        let url = format!("http://10.93.0.1:7382/machines/52:54:00:93:01:0{}/{path}", self.1);
+        let url = format!("http://10.93.0.1:7382/machines/52:54:00:93:01:0{card}/{path}");
         let status = Machine(self.1).http(method, &url, content.as_bytes(), &mut body).ok()?;
         (status == 200).then(|| String::from_utf8(body).unwrap())
     }

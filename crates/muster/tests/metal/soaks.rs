@@ -181,11 +181,12 @@ fn a_diskless_machine_is_installed_before_it_holds_data() {
 #[ignore = "soak metal-discovery"]
 fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_boot() {
     let file = format!(
-        "{HEAD}, {OWN_DHCP}, diskless: true }}\ngroups: {{ web: {{ hosts: [{{ mac: '52:54:00:93:00:01' }}] }} }}"
+        "{HEAD}, {OWN_DHCP}, diskless: true, drivers: hello }}\ngroups: {{ web: {{ hosts: [{{ mac: '52:54:00:93:00:01' }}] }} }}"
     );
     let owner = with_file(&file, "--machine bios,memory=2048");
-    let discovery =
-        owner.start("metal discover --interface boot0 --hardware --yes --count 1 --arguments no_timer_check");
+    let discovery = owner.start(
+        "metal discover --interface boot0 --hardware --drivers hello --yes --count 1 --arguments no_timer_check",
+    );
     wait_for("the boot service", LONGEST, || discovery.stderr().contains("Waiting for machines").then_some(()));
     owner.rack.order("on 1");
     let found = discovery.wait_within(LONGEST).success();

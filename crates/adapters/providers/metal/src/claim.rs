@@ -69,6 +69,7 @@ pub(crate) async fn new_record(
         mode: definition.mode,
         boot: definition.boot.clone(),
         network: Some(definition.network(address)?),
+        is_network_known: true,
         found_files: BTreeMap::new(),
         user_data: Redacted::new(String::new()),
         program: metal.served_program().await?,

@@ -68,7 +68,7 @@ impl Discovery {
             if request.proxy { Addressing::Proxy } else { Addressing::Own { subnet, gateway: None, dns: Vec::new() } };
         let mut config =
             BootConfig { discovery: muster_netboot::Discovery::List, ..BootConfig::new(choice, addressing, HTTP_PORT) };
-        let service = TemporaryService::start(&request.interface, request.runtime_dir).await.map_err(failed)?;
+        let service = TemporaryService::start(&config, request.runtime_dir).await.map_err(failed)?;
         if let Some((program, images, arguments)) = &request.hardware {
             let path = muster_provider::program_for(program, "x86_64")
                 .map_err(|reason| ProviderError::permanent("discover", reason))?;

@@ -34,6 +34,9 @@ pub(crate) struct Record {
     pub(crate) boot: BootSettings,
     /// What its system has, or gets. `None` in records of version 0.3.
     pub(crate) network: Option<NodeNetwork>,
+    /// False if `network` was derived from the file: after version 0.3, which recorded edits without applying them, or a takeover.
+    #[serde(default)]
+    pub(crate) is_network_known: bool,
     /// What a takeover has read from its disk, until the next `up`.
     #[serde(default)]
     pub(crate) found_files: BTreeMap<String, Redacted<String>>,

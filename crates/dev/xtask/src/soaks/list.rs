@@ -271,7 +271,8 @@ pub const SOAKS: &[Soak] = &[
         name: "metal-rack",
         what: "A UEFI machine with two volumes of one serial number and an older system is installed, and its state is \
                restored from a backup. A diskless node uses a VLAN and the head as its gateway, and both networks are \
-               edited. A node keeps its data with a new network card, and after a lost state.",
+               edited. A node keeps its data with a new network card, and after a lost state. With Debian 13, the head \
+               serves the time, and a takeover recovers a secret.",
         sources: &[PROGRAM, METAL],
         work: Work::Tests(Tests::new("--workspace --test metal", &["rack::"])),
     },

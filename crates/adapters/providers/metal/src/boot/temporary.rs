@@ -1,6 +1,7 @@
 //! A boot service that ends with this command, for discovery and repairs. If that of a cluster has the ports, it is extended.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,19 +27,23 @@ pub(crate) struct TemporaryService {
     supervisor: Supervisor,
 }
 
-/// The socket and the status of the service that one of this user's clusters has on the interface.
-pub(crate) async fn running_on(interface: &str, runtime_dir: &Path) -> Option<(PathBuf, BootStatus)> {
-    let supervisor = Supervisor::new();
-    let entries = fs_err::read_dir(runtime_dir).ok()?.flatten();
+/// The socket and the status of each service that this user's clusters have on the interface.
+pub(crate) async fn running_on(interface: &str, runtime_dir: &Path) -> Vec<(PathBuf, BootStatus)> {
+    let (supervisor, mut found) = (Supervisor::new(), Vec::new());
+    let entries = fs_err::read_dir(runtime_dir).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("boot-")) {
         let asking = async { connect(&entry.path(), &supervisor).await?.status().await };
         if let Ok(Ok(status)) = tokio::time::timeout(ANSWER_TIMEOUT, asking).await
             && status.serving.as_ref().is_some_and(|serving| serving.interface == interface)
         {
-            return Some((entry.path(), status));
+            found.push((entry.path(), status));
         }
     }
-    None
+    found
+}
+
+pub(crate) fn address_of(status: &BootStatus) -> Option<Ipv4Addr> {
+    status.serving.as_ref().map(|serving| *serving.server.ip())
 }
 
 async fn connect(socket: &Path, supervisor: &Supervisor) -> Result<BootClient, BootError> {
@@ -52,9 +57,13 @@ pub(crate) fn failed(error: BootError) -> ProviderError {
 }
 
 impl TemporaryService {
-    pub(crate) async fn start(interface: &str, runtime_dir: &Path) -> Result<Self, BootError> {
+    /// The configuration only tells the address; `apply` serves it.
+    pub(crate) async fn start(config: &BootConfig, runtime_dir: &Path) -> Result<Self, BootError> {
+        let interface = muster_netboot::interface(&config.interface)?;
+        let (address, others) =
+            (interface.address_in(config.subnet())?, running_on(&interface.name, runtime_dir).await);
         let (supervisor, order) = (Supervisor::new(), format!("{:016x}", rand::random::<u64>()));
-        if let Some((socket, _)) = running_on(interface, runtime_dir).await {
+        if let Some((socket, _)) = others.into_iter().find(|(_, status)| address_of(status) == Some(address)) {
             let (mut client, held) = (connect(&socket, &supervisor).await?, order.clone());
             supervisor.spawn("extension of a boot service", OnError::Log, async move {
                 Err::<(), _>(client.hold(&held).await)

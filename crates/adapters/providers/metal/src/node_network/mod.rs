@@ -16,6 +16,7 @@ use crate::file::settings::Settings;
 use crate::hardware::Hardware;
 
 pub(crate) const BOOT_FILE: &str = "/etc/systemd/network/10-muster.network";
+pub(crate) const RESOLVER_FILE: &str = "/etc/resolv.conf";
 pub(crate) const ROUTER_UNIT: &str = "/etc/systemd/system/muster-router.service";
 /// Followed by the name of an interface.
 const PREFIX: &str = "/etc/systemd/network/11-muster-";
@@ -53,7 +54,7 @@ impl NodeNetwork {
         network.files.insert(BOOT_FILE.to_owned(), boot_file(settings, (mac, address), &boot.lines));
         if !settings.proxy {
             let servers: Vec<_> = settings.dns.iter().map(|server| format!("nameserver {server}\n")).collect();
-            network.files.insert("/etc/resolv.conf".to_owned(), servers.concat());
+            network.files.insert(RESOLVER_FILE.to_owned(), servers.concat());
         }
 
         for (name, Link { lines, mtu }) in links {

@@ -172,7 +172,6 @@ impl<'a> Listed<'a> {
     async fn plan_edits(&self, metal: &Metal, entries: &mut Entries) -> Result<(), ProviderError> {
         let Some(record) = self.own() else { return Ok(()) };
         let mut add = |kind, reason: &str| entries.changes.push((kind, record.name.to_string(), reason.to_owned()));
-        let old = record.network.clone().unwrap_or_default();
         let new = Definition { mac: record.mac, ..self.definition.clone() }.network(record.address)?;
 
         if observe::is_unwritten(metal, record).await {
@@ -185,7 +184,8 @@ impl<'a> Listed<'a> {
             let is_late = |key: &String| {
                 !record.has_order_to_write() && ["`disk`", "`verify_console`", "`bmc_user`"].contains(&key.as_str())
             };
-            if has_old_image || old != new || !record.boot.differences(&self.definition.boot).iter().all(is_late) {
+            let has_old_network = record.network.as_ref() != Some(&new);
+            if has_old_image || has_old_network || !record.boot.differences(&self.definition.boot).iter().all(is_late) {
                 add(BootChangeKind::Restart, "it has no system yet, and boots again as the file says");
             }
             return Ok(());
@@ -209,6 +209,9 @@ impl<'a> Listed<'a> {
             };
             add(BootChangeKind::Card, &format!("its card {} becomes {}; {way}", record.mac, self.definition.mac));
         }
+        let record = &mut record.clone();
+        entries.warnings.extend(crate::repair::network::compare(metal, record).await);
+        let old = record.network.clone().unwrap_or_default();
         if old != new {
             add(BootChangeKind::Network, &format!("its network changes: {}", old.differences(&new)));
             let problem = crate::repair::network::check(metal, record, &new).await.err();

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use muster_netboot::{BootError, InterfaceChoice, ServerKind, SiteServer, site_setting};
+use muster_netboot::{BootError, BootStatus, InterfaceChoice, ServerKind, SiteServer, site_setting};
 use muster_provider::{BootChange, BootChangeKind, BootPlan, ProviderError};
 use muster_types::{Mac, fold_names};
 
@@ -75,15 +75,13 @@ async fn check_own_link(metal: &Metal, machines: &[&Listed<'_>]) -> Result<Ipv4A
             "set `interface` under `metal`",
         )
     })?;
-    if let Some((_, other)) =
-        temporary::running_on(&name, &metal.runtime_dir).await.filter(|(socket, _)| *socket != metal.own_service.socket)
-    {
-        let macs: Vec<_> = other.machines.keys().take(3).map(Mac::to_string).collect();
-        let message = format!("another of your clusters has its boot service on {name}, for {}", macs.join(", "));
-        return Err(refused(message, "wait until its machines are installed, or give its diskless ones `boot_from`"));
-    }
     let interface = muster_netboot::interface(&InterfaceChoice::Name(name)).map_err(failed)?;
     let address = interface.address_in(metal.settings.subnet.filter(|_| !metal.settings.proxy)).map_err(failed)?;
+    for (socket, other) in temporary::running_on(&interface.name, &metal.runtime_dir).await {
+        if socket != metal.own_service.socket {
+            check_neighbour(&other, (&interface.name, address), machines)?;
+        }
+    }
     if !metal.settings.proxy {
         let macs: Vec<Mac> = machines.iter().map(|listed| listed.definition.mac).collect();
         let others = muster_netboot::probe(&interface, &macs).await.map_err(failed)?;
@@ -92,4 +90,26 @@ async fn check_own_link(metal: &Metal, machines: &[&Listed<'_>]) -> Result<Ipv4A
         }
     }
     Ok(address)
+}
+
+/// Clusters share an interface, but neither machines nor a subnet, in which both would give the same addresses.
+fn check_neighbour(
+    other: &BootStatus,
+    (interface, address): (&str, Ipv4Addr),
+    machines: &[&Listed<'_>],
+) -> Result<(), ProviderError> {
+    if let Some(mac) = machines.iter().map(|listed| listed.definition.mac).find(|mac| other.machines.contains_key(mac))
+    {
+        let message = format!("another of your clusters boots {mac}");
+        return Err(refused(message, "correct `mac`, or remove the machine from that cluster"));
+    }
+    if temporary::address_of(other) == Some(address) {
+        let message = format!("another of your clusters has its boot service at {address}");
+        let hint = format!(
+            "give this cluster its own `subnet`, and this machine an address there: `ip address add ADDRESS/PREFIX dev {interface}`; \
+             with `proxy`, give the diskless machines of the other cluster `boot_from`"
+        );
+        return Err(refused(message, &hint));
+    }
+    Ok(())
 }

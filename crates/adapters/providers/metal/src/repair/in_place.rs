@@ -26,6 +26,7 @@ pub(crate) async fn change(
             record = metal.records.get(&record.id())?;
         }
         if has(BootChangeKind::Network) {
+            network::compare(metal, &mut record).await;
             network::check(metal, &record, &definition.network(record.address)?).await?;
             pending.push((record, definition));
         } else if record.network == definition.network(record.address).ok() {

@@ -8,7 +8,7 @@ use muster_types::shell::quote;
 
 use crate::metal::Metal;
 use crate::network::has_agent;
-use crate::node_network::{NodeNetwork, ROUTER_UNIT};
+use crate::node_network::{BOOT_FILE, NodeNetwork, RESOLVER_FILE, ROUTER_UNIT};
 use crate::record::Record;
 
 const FOLDER: &str = "/var/lib/muster-network";
@@ -22,6 +22,32 @@ pub(super) fn saved(path: &str) -> String {
 
 fn failed(record: &Record, problem: &str, hint: &str) -> ProviderError {
     ProviderError::permanent("change the network", format!("{}: {problem}", record.name)).hint(hint)
+}
+
+/// Compares a derived network with the node, and returns a warning for each file that differs. It may have been edited by hand,
+/// so only one with the line `# replace` is taken out of `record`, which makes it a change.
+pub(crate) async fn compare(metal: &Metal, record: &mut Record) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if record.is_network_known || !has_agent(record.address).await {
+        return warnings;
+    }
+    let mut network = record.network.clone().unwrap_or_default();
+    for (key, path, start) in [("gateway", BOOT_FILE, "Gateway="), ("dns", RESOLVER_FILE, "nameserver")] {
+        let Some(text) = network.files.get(path) else { continue };
+        let lines: Vec<_> = text.lines().filter(|line| line.starts_with(start)).collect();
+        let differs = format!("[ \"$(grep ^{start} {path})\" != {} ]", quote(&lines.join("\n")));
+        if metal.run_on(record, &differs).await.is_err() {
+            continue;
+        }
+        if metal.run_on(record, &format!("grep -qx '# replace' {path}")).await.is_ok() {
+            network.files.remove(path);
+        } else {
+            warnings
+                .push(format!("{path} does not match `{key}`; to have it rewritten, add the line `# replace` to it"));
+        }
+    }
+    record.network = Some(network);
+    warnings
 }
 
 /// Asks the node whether it can take this network, if it runs. Changes nothing.

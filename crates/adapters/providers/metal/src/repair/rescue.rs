@@ -45,7 +45,7 @@ impl<'a> Rescue<'a> {
         let (interface, request) = (interface(metal)?, metal.image_request(None, &ImageContent::default()));
         let (addressing, port) = (config::addressing(&metal.settings)?, metal.settings.http_port.unwrap_or(HTTP_PORT));
         let mut config = BootConfig::new(InterfaceChoice::Name(interface.to_owned()), addressing, port);
-        let service = TemporaryService::start(interface, &metal.runtime_dir).await.map_err(failed)?;
+        let service = TemporaryService::start(&config, &metal.runtime_dir).await.map_err(failed)?;
         let (image, program) = service.load((&metal.images, &request), &metal.program_path()?, &|_| {}).await?;
         config.kept_files.insert(program.name.clone());
         Ok(Self { metal, service, config: Mutex::new(config), image, program })

@@ -92,6 +92,7 @@ impl<'a> InstalledMachines<'a> {
             name: bootstrap.node,
             token: Marks::token_in(&system.mark)?,
             address: address.unwrap_or(booted.address),
+            is_network_known: false,
             found_files: files.collect(),
             disk: Some(system.disk),
             progress: Progress::Ready,

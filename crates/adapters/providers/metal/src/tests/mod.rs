@@ -101,6 +101,7 @@ impl Bench {
             mac: mac(),
             first_mac: None,
             network: None,
+            is_network_known: true,
             found_files: [].into(),
             name: node(),
             token: ClientToken::new(token),
