@@ -265,7 +265,10 @@ impl Driver {
     }
 
     pub(crate) fn write_changes(&mut self, now: Now) -> Result<(), Fault> {
-        for change in self.queue.take_changes() {
+        let mut changes = self.queue.take_changes();
+        // Items and tasks have their own tables, and equal statements in a row are combined.
+        changes.sort_by_key(|change| matches!(change, Change::Ending { .. } | Change::Over { .. }));
+        for change in changes {
             self.has_changed = true;
             let ran_on = match &change {
                 Change::Begun { worker, .. } => self.queue.worker_name(*worker).unwrap_or_default(),

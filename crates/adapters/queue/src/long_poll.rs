@@ -102,6 +102,7 @@ impl Driver {
     fn add_specs(&mut self, next: Next) -> Result<Reply, Fault> {
         let mut reply = Reply { number: next.number, stop: next.stop, ..Reply::default() };
         let mut said = BTreeSet::new();
+        self.specs.prefetch(&self.connection, &next.runs.iter().map(|(_, id)| id.task).collect::<Vec<_>>())?;
         for (number, id) in next.runs {
             let kept = self.specs.get(&self.connection, id.task)?;
             if said.insert(id.task) {

@@ -57,8 +57,9 @@ pub(crate) fn insert_task(
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
     let keep_ms = integer(spec.keep_ms.unwrap_or(KEEP_MS));
     let queue = spec.queue.as_str();
-    connection.execute(
+    connection.write_row(
         sql,
+        (accepted.id.0, 0),
         params![
             integer(accepted.id.0),
             text.spec,
@@ -80,10 +81,15 @@ pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: 
         Change::Begun { run, worker, failures } => {
             let sql = "INSERT INTO item (task, item, attempt, failures, worker, ran_on, started_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
                  ON CONFLICT (task, item) DO UPDATE SET
-                 attempt = ?3, failures = ?4, worker = ?5, ran_on = ?6, started_ms = ?7, due_ms = NULL, result = NULL,
+                 attempt = excluded.attempt, failures = excluded.failures, worker = excluded.worker,
+                 ran_on = excluded.ran_on, started_ms = excluded.started_ms, due_ms = NULL, result = NULL,
                  outcome = NULL, stdout = NULL, stderr = NULL, stdout_bytes = NULL, stderr_bytes = NULL";
-            let (task, item) = (integer(run.task.0), integer(run.item));
-            connection.execute(sql, params![task, item, run.attempt, failures, integer(worker.0), ran_on, now_ms])?;
+            let key @ (task, item) = (run.task.0, run.item);
+            connection.write_row(
+                sql,
+                key,
+                params![task, item, run.attempt, failures, integer(worker.0), ran_on, now_ms],
+            )?;
         }
         Change::Again { ended, failures, due_ms } => end_run(connection, ended, None, Some((*failures, *due_ms)))?,
         Change::Ended { ended } => {
@@ -96,13 +102,17 @@ pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: 
         }
         Change::Ending { task, state, reason } => {
             let sql = "UPDATE task SET ending = ?2, reason = ?3 WHERE id = ?1";
-            connection.execute(sql, params![integer(task.0), state.as_str(), reason])?;
+            connection.write_row(sql, (task.0, 0), params![task.0, state.as_str(), reason])?;
         }
         Change::Over { task, state, reason, succeeded, failed } => {
             // An overflow would fail the transaction on a server.
             let sql = "UPDATE task SET state = ?2, reason = ?3, succeeded = ?4, failed = ?5, ended_ms = ?6,
                  forget_ms = CASE WHEN keep_ms < 1000000000000000000 THEN ?6 + keep_ms ELSE keep_ms END WHERE id = ?1";
-            connection.execute(sql, params![integer(task.0), state.as_str(), reason, succeeded, failed, now_ms])?;
+            connection.write_row(
+                sql,
+                (task.0, 0),
+                params![task.0, state.as_str(), reason, succeeded, failed, now_ms],
+            )?;
         }
         Change::WorkerGone { worker } => {
             connection.execute("DELETE FROM worker WHERE id = ?1", params![worker.0])?;
@@ -124,8 +134,9 @@ fn end_run(
     let bytes = |output: &Output| (!output.is_empty()).then(|| output.0.clone());
     let failed_items =
         (!ended.failed_items.is_empty()).then(|| serde_json::to_string(&ended.failed_items)).transpose()?;
-    connection.execute(
+    connection.write_row(
         sql,
+        (ended.run.task.0, ended.run.item),
         params![
             integer(ended.run.task.0),
             integer(ended.run.item),

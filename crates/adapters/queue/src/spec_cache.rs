@@ -7,7 +7,7 @@ use muster_sql::Connection;
 use muster_task::{Items, TaskId, TaskSpec};
 
 use crate::error::Fault;
-use crate::rows::Text;
+use crate::rows::{Text, natural};
 
 const KEPT_MAX: usize = 4096;
 
@@ -40,6 +40,22 @@ impl Specs {
         if self.kept.len() < KEPT_MAX {
             self.put(id, spec);
         }
+    }
+
+    /// Reads those that are missing with one request.
+    pub(crate) fn prefetch(&mut self, connection: &Connection, ids: &[TaskId]) -> Result<(), Fault> {
+        if ids.iter().all(|id| self.kept.contains_key(id)) {
+            return Ok(());
+        }
+        if self.kept.len() + ids.len() > KEPT_MAX {
+            self.kept.retain(|id, _| ids.contains(id));
+        }
+        let missing: Vec<_> = ids.iter().filter(|id| !self.kept.contains_key(id)).map(|id| id.0.to_string()).collect();
+        let sql = format!("SELECT id, spec, item_values FROM task WHERE id IN ({})", missing.join(", "));
+        for row in connection.query_once(&sql, &[])? {
+            self.put(TaskId(natural(row.get(0)?)), Text { spec: row.get(1)?, values: row.get(2)? }.parse()?);
+        }
+        Ok(())
     }
 
     pub(crate) fn get(&mut self, connection: &Connection, id: TaskId) -> Result<Arc<CachedSpec>, Fault> {

@@ -84,6 +84,15 @@ impl Connection {
         }
     }
 
+    /// Like `execute`, for `INSERT … VALUES (…)` with no parameter after that list, or for `UPDATE … WHERE` by the primary key.
+    /// `key` identifies the row. A server gets successive calls with the same text as one statement.
+    pub fn write_row(&self, sql: &'static str, key: (u64, u64), parameters: &[&dyn ToParameter]) -> Result<(), Error> {
+        match &self.0 {
+            Backend::Sqlite { .. } => self.execute(sql, parameters),
+            Backend::Postgres(client) => client.defer_row(sql, key, parameters),
+        }
+    }
+
     /// Returns the number of changed rows.
     pub fn change(&self, sql: &str, parameters: &[&dyn ToParameter]) -> Result<usize, Error> {
         match &self.0 {

@@ -131,3 +131,30 @@ async fn the_number_of_a_lost_event_does_not_recur() {
     assert_eq!(new.events_after(&demo(), lost, 9).await.unwrap()[0].0, event(3));
     assert_eq!(new.events(&demo(), 9).await.unwrap(), [event(1), event(3)]);
 }
+
+#[test]
+fn combined_writes_keep_their_order_and_their_values() {
+    let postgres = Postgres::start();
+    let connection = postgres.open().connection(&RECORDS).unwrap();
+    connection.execute("CREATE TABLE sample (id bigint PRIMARY KEY, word text, secret bytea)", &[]).unwrap();
+    let insert = "INSERT INTO sample (id, word) VALUES (?1, ?2) ON CONFLICT (id) DO UPDATE SET word = excluded.word";
+    let update = "UPDATE sample SET secret = ?2 WHERE id = ?1";
+    let value =
+        |number: u64| (!number.is_multiple_of(3)).then(|| "{\"\0ü,".repeat(usize::from(number.is_multiple_of(2))));
+
+    connection.begin(Durability::PowerFailure).unwrap();
+    // Each row is written twice, and some updates find none.
+    for (sql, rows) in [(insert, 31), (update, 41)] {
+        for number in 0..2 * rows {
+            connection.write_row(sql, (number % rows, 0), muster_sql::params![number % rows, value(number)]).unwrap();
+        }
+    }
+    let combined = connection.query("SELECT name FROM pg_prepared_statements WHERE statement ~ 'un[n]est'", &[]);
+    assert_eq!(combined.unwrap().len(), 2);
+    connection.commit().unwrap();
+
+    let rows = connection.query("SELECT word, secret FROM sample ORDER BY id", &[]).unwrap();
+    let found: Vec<[Option<String>; 2]> =
+        rows.iter().map(|row| [0, 1].map(|column| row.get(column).unwrap())).collect();
+    assert_eq!(found, Vec::from_iter((0..31).map(|id| [value(id + 31), value(id + 41)])));
+}

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use super::batch::Batch;
 use super::codec::{Encoded, decode};
 use super::pool::Lent;
 use super::server::Server;
@@ -28,6 +29,8 @@ pub(crate) struct Client {
 struct Work {
     lent: Lent,
     deferred: Vec<Step>,
+    /// Follows `deferred`.
+    batch: Option<Batch>,
     deferred_bytes: usize,
 }
 
@@ -42,9 +45,29 @@ impl Client {
     }
 
     pub(crate) fn defer(&self, sql: &str, parameters: &[&dyn ToParameter]) -> Result<(), Error> {
+        self.defer_with(|work| work.add(&self.server, sql, parameters, true))
+    }
+
+    pub(crate) fn defer_row(
+        &self,
+        sql: &'static str,
+        key: (u64, u64),
+        parameters: &[&dyn ToParameter],
+    ) -> Result<(), Error> {
+        self.defer_with(|work| {
+            if work.batch.as_ref().is_some_and(|batch| !batch.admits(sql, key)) {
+                work.end_batch()?;
+            }
+            let step = work.step(&self.server, sql, parameters, true)?;
+            work.batch.get_or_insert_with(|| Batch::new(sql)).push(key, step);
+            Ok(())
+        })
+    }
+
+    fn defer_with(&self, add: impl FnOnce(&mut Work) -> Result<(), Failed>) -> Result<(), Error> {
         let is_alone = self.transaction.borrow().is_none();
         self.with_session(|work| {
-            work.add(&self.server, sql, parameters, true)?;
+            add(work)?;
             if is_alone || work.deferred.len() >= DEFERRED_MAX || work.deferred_bytes >= DEFERRED_BYTES_MAX {
                 work.send()?;
             }
@@ -195,10 +218,30 @@ impl Client {
 
 impl Work {
     fn new(server: &Server) -> Result<Self, Error> {
-        Ok(Self { lent: server.pool().lend()?, deferred: Vec::new(), deferred_bytes: 0 })
+        Ok(Self { lent: server.pool().lend()?, deferred: Vec::new(), batch: None, deferred_bytes: 0 })
     }
 
     fn add(&mut self, server: &Server, sql: &str, parameters: &[&dyn ToParameter], keeps: bool) -> Result<(), Failed> {
+        self.end_batch()?;
+        let step = self.step(server, sql, parameters, keeps)?;
+        self.deferred.push(step);
+        Ok(())
+    }
+
+    fn end_batch(&mut self) -> Result<(), Failed> {
+        if let Some(batch) = self.batch.take() {
+            self.deferred.extend(batch.into_steps(self.lent.session())?);
+        }
+        Ok(())
+    }
+
+    fn step(
+        &mut self,
+        server: &Server,
+        sql: &str,
+        parameters: &[&dyn ToParameter],
+        keeps: bool,
+    ) -> Result<Step, Failed> {
         let statement = self.lent.session().prepare(sql, keeps)?;
         let pairs = parameters.iter().zip(statement.params());
         let encoded: Option<Vec<_>> =
@@ -206,11 +249,11 @@ impl Work {
         let parameters = encoded.filter(|encoded| encoded.len() == statement.params().len());
         let parameters = parameters.ok_or_else(|| Failed::Refused(format!("the parameters do not fit `{sql}`")))?;
         self.deferred_bytes += parameters.iter().map(Encoded::size).sum::<usize>();
-        self.deferred.push(Step { statement, parameters });
-        Ok(())
+        Ok(Step { statement, parameters })
     }
 
     fn send(&mut self) -> Result<Reply, Failed> {
+        self.end_batch()?;
         self.deferred_bytes = 0;
         let steps = std::mem::take(&mut self.deferred);
         self.lent.session().send(steps)

@@ -35,6 +35,17 @@ impl Encoded {
         })))
     }
 
+    pub(super) fn array<'a>(kind: &Type, items: impl ExactSizeIterator<Item = &'a Self>) -> Self {
+        let length = |length: usize| i32::try_from(length).expect("batches are smaller than 2 GiB");
+        // One dimension, perhaps with NULL, and counted from 1.
+        let mut bytes = [1, 1, kind.oid().cast_signed(), length(items.len()), 1].map(i32::to_be_bytes).concat();
+        for Self(item) in items {
+            bytes.extend(item.as_ref().map_or(-1, |item| length(item.len())).to_be_bytes());
+            bytes.extend_from_slice(item.as_deref().unwrap_or_default());
+        }
+        Self(Some(bytes))
+    }
+
     pub(super) fn size(&self) -> usize {
         self.0.as_ref().map_or(0, Vec::len)
     }

@@ -1,5 +1,6 @@
 //! Keeps the state in `PostgreSQL`, in a schema named `muster`.
 
+mod batch;
 mod channel_binding;
 mod client;
 mod codec;
