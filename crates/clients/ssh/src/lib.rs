@@ -18,6 +18,7 @@ mod resolve;
 mod root;
 mod script;
 mod session;
+mod shell;
 mod target;
 
 pub use client::{Client, HostKeys, Settings};

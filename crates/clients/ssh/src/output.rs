@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use crate::{Problem, SshError};
 
 /// The maximum size kept of each stream; the rest is read and dropped, so that the command does not block.
-const KEPT_MAX: u64 = 8 << 20;
+pub(crate) const KEPT_MAX: u64 = 8 << 20;
 
 /// The result of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]

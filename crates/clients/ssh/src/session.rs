@@ -11,11 +11,12 @@ use tokio::sync::Semaphore;
 
 use crate::connection::Connection;
 use crate::output::read_bounded;
-use crate::script::{as_argument, framed, unframe};
+use crate::script::{as_argument, unframe};
+use crate::shell::Shell;
 use crate::{Output, Problem, Resolved, SshError, Target};
 
-/// sshd allows 10 sessions by default (`MaxSessions`); one holds the connection, and one is reserved.
-const COMMANDS_MAX: usize = 8;
+/// sshd allows 10 sessions by default (`MaxSessions`); one holds the connection, one may be idle, and one is reserved.
+const COMMANDS_MAX: usize = 7;
 
 /// A log-in to a host. Cheap to clone; the connection ends with the last clone.
 #[derive(Clone)]
@@ -33,6 +34,7 @@ struct Shared {
     resolved: Resolved,
     connection: Connection,
     commands: Semaphore,
+    idle: parking_lot::Mutex<Option<Shell>>,
     /// Keeps the connection to the jump host open.
     jump: Option<Session>,
 }
@@ -63,7 +65,8 @@ pub(crate) struct Raw {
 impl Session {
     pub(crate) fn new(target: &Target, resolved: Resolved, connection: Connection, jump: Option<Self>) -> Self {
         let (target, commands) = (target.clone(), Semaphore::new(COMMANDS_MAX));
-        Self { shared: Arc::new(Shared { target, resolved, connection, commands, jump }), rights: Rights::Own }
+        let idle = parking_lot::Mutex::default();
+        Self { shared: Arc::new(Shared { target, resolved, connection, commands, idle, jump }), rights: Rights::Own }
     }
 
     pub fn target(&self) -> &Target {
@@ -103,11 +106,37 @@ impl Session {
     /// Runs a POSIX shell script without input; it may contain secrets. Processes that it leaves running must not keep its output
     /// streams open. After an error the script may be incomplete.
     pub async fn run(&self, script: &str) -> Result<Output, SshError> {
-        let raw = self.execute("/bin/sh", framed(script).as_bytes()).await?;
+        let raw = Box::pin(self.run_in_shell(script)).await.map_err(|error| self.cannot_run(&error))?;
         match unframe(&raw.stdout) {
             Some((stdout, code)) => Ok(Output { host: self.name(), code, stdout: stdout.to_vec(), stderr: raw.stderr }),
             None => Err(self.interrupted(&raw)),
         }
+    }
+
+    async fn run_in_shell(&self, script: &str) -> std::io::Result<Raw> {
+        let _one = self.shared.commands.acquire().await;
+        let has_sudo = matches!(self.rights, Rights::Sudo(_));
+        let idle = self.shared.idle.lock().take_if(|shell| shell.has_sudo == has_sudo);
+        let reused = match idle {
+            // One that was ended on the host meanwhile has not begun the script.
+            Some(shell) => {
+                Some(shell.run(script).await?).filter(|(raw, shell)| shell.is_some() || !raw.stdout.is_empty())
+            }
+            None => None,
+        };
+        let (raw, shell) = match reused {
+            Some(result) => result,
+            None => Shell { process: self.start("/bin/sh").await?, has_sudo }.run(script).await?,
+        };
+        let surplus = std::mem::replace(&mut *self.shared.idle.lock(), shell);
+        if let Some(shell) = surplus {
+            shell.close().await;
+        }
+        Ok(raw)
+    }
+
+    fn cannot_run(&self, error: &std::io::Error) -> SshError {
+        SshError::new(self.name(), Problem::NoProgram, error.to_string())
     }
 
     /// Runs a script that reads its standard input. It is visible in the host's process list, so it must not contain secrets.
@@ -159,25 +188,12 @@ impl Session {
     /// Runs one line of the log-in shell with the session's rights.
     pub(crate) async fn execute(&self, line: &str, mut input: impl AsyncBufRead + Unpin) -> Result<Raw, SshError> {
         let _one = self.shared.commands.acquire().await;
-        let failed = |error: std::io::Error| SshError::new(self.name(), Problem::NoProgram, error.to_string());
-        let (prefix, password) = match &self.rights {
-            Rights::Own => ("exec ", None),
-            Rights::Sudo(None) => ("exec sudo -k -n ", None),
-            // Without `-k` it might not ask, and the password would be the first line of the input.
-            Rights::Sudo(Some(password)) => ("exec sudo -k -S -p '' ", Some(password)),
-        };
-        let mut command = self.multiplexed();
-        command.arg(format!("{prefix}{line}"));
-        let mut child = command.spawn().map_err(failed)?;
+        let failed = |error| self.cannot_run(&error);
+        let mut child = self.start(line).await.map_err(failed)?;
         let stdin = child.stdin.take();
         let write = async {
             let Some(mut stdin) = stdin else { return };
             // Write errors can be ignored: a program that stops reading reports the reason by its exit code and messages.
-            if let Some(password) = password
-                && stdin.write_all(format!("{}\n", password.expose()).as_bytes()).await.is_err()
-            {
-                return;
-            }
             tokio::io::copy_buf(&mut input, &mut stdin).await.ok();
             stdin.shutdown().await.ok();
         };
@@ -186,6 +202,25 @@ impl Session {
         let status = child.wait().await.map_err(failed)?;
         let stderr = String::from_utf8_lossy(&stderr.map_err(failed)?).into_owned();
         Ok(Raw { code: status.code(), stdout: stdout.map_err(failed)?, stderr })
+    }
+
+    async fn start(&self, line: &str) -> std::io::Result<Child> {
+        // The host may allow only few sessions.
+        let idle = self.shared.idle.lock().take();
+        if let Some(shell) = idle {
+            shell.close().await;
+        }
+        let (prefix, password) = match &self.rights {
+            Rights::Own => ("exec ", None),
+            Rights::Sudo(None) => ("exec sudo -k -n ", None),
+            // Without `-k` it might not ask, and the password would be the first line of the input.
+            Rights::Sudo(Some(password)) => ("exec sudo -k -S -p '' ", Some(password)),
+        };
+        let mut child = self.multiplexed().arg(format!("{prefix}{line}")).spawn()?;
+        if let Some((password, stdin)) = password.zip(child.stdin.as_mut()) {
+            stdin.write_all(format!("{}\n", password.expose()).as_bytes()).await.ok();
+        }
+        Ok(child)
     }
 
     /// Creates a command that uses the existing connection. It fails if the connection has ended, and never opens a new one.

@@ -4,11 +4,17 @@ use muster_testkit::{count, figure};
 
 use crate::lab::{Lab, PATIENCE, TRACES};
 
-/// Counts the calls of `ssh`, and kills its caller at the chosen one, which then still reaches the host.
+/// Counts the calls of `ssh` and the scripts of its shells, and kills its caller at the chosen one, which then still reaches the host.
 const SSH: &str = r#"#!/bin/sh
-echo >>calls
-if [ "$(wc -l <calls)" -ge "$KILL_AT" ]; then (sleep 0.02; kill -KILL $PPID) <&- >&- 2>&- & fi
-exec /usr/bin/ssh "$@"
+count() {
+    echo >>calls
+    if [ "$(wc -l <calls)" -ge "$KILL_AT" ]; then (sleep 0.02; kill -KILL $PPID) <&- >&- 2>&- & fi
+}
+case $* in *' /bin/sh') ;; *) count; exec /usr/bin/ssh "$@" ;; esac
+while IFS= read -r line; do
+    case $line in '(eval '*) count ;; esac
+    printf '%s\n' "$line"
+done | /usr/bin/ssh "$@"
 "#;
 /// `up` of one host has about so many calls of `ssh`, and so many events.
 const CALLS: usize = 13;

@@ -13,17 +13,14 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
         lab.hosts.run(host, "rm -f /usr/bin/curl /usr/bin/wget");
     }
     for host in names {
-        lab.replace_program(
-            host,
-            "head",
-            r#"case $1$2 in -c????????*) touch /srv/downloaded ;; esac; exec /bin/head "$@""#,
-        );
+        let upload = "case $(readlink /proc/$$/fd/1) in */muster.new.*) [ $(ulimit -f) != unlimited ] || touch /srv/uploaded ;; esac";
+        lab.replace_program(host, "cat", &format!("{upload}; exec /bin/cat \"$@\""));
     }
     lab.describe("hosts: ['a[1-4]']");
     let up = lab.muster("up").success();
-    let uploads = names.iter().filter(|host| lab.try_on(host, "test ! -e /srv/downloaded")).count();
+    let uploads = names.iter().filter(|host| lab.try_on(host, "test -e /srv/uploaded")).count();
     // Hosts wait 20 s for each other.
-    assert!(uploads as u64 <= 1 + up.elapsed.as_secs() / 20, "{uploads} uploads: {up}");
+    assert!(uploads > 0 && uploads as u64 <= 1 + up.elapsed.as_secs() / 20, "{uploads} uploads: {up}");
     assert!(!names.iter().any(|host| lab.try_on(host, "pgrep -f 'serve-[p]rogram'")));
 }
 
@@ -31,7 +28,7 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
 fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
     let lab = Lab::on(SshHosts::new(3, 0));
     for host in ["a1", "a2"] {
-        lab.replace_program(host, "curl", "echo another program");
+        lab.replace_program(host, "curl", if host == "a1" { "echo another program" } else { "exec yes" });
     }
     for name in ["curl", "openssl"] {
         lab.replace_program("a3", name, &format!("head -c 100000; {GO_OFFLINE}; sleep 600"));

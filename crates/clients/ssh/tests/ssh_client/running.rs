@@ -93,3 +93,22 @@ async fn a_connection_ends_with_its_last_session() {
         (place.hosts.run("a1", count) == alone).then_some(())
     });
 }
+
+#[tokio::test]
+async fn scripts_share_a_shell_but_neither_its_state_nor_its_rights() {
+    let place = Lab::new(1, 0);
+    let session = place.client.connect(&user("admin", "a1")).await.unwrap();
+    let text = async |script| session.run(script).await.unwrap().text().unwrap();
+    let shell = text("cd /tmp; word=set; echo $$; echo noise >&2").await;
+    assert!(session.run("if '").await.is_err());
+    let next = session.run("echo $PWD$word $$").await.unwrap();
+    assert_eq!((next.stderr.clone(), next.text().unwrap()), (String::new(), format!("/home/admin {shell}")));
+    assert_eq!(text("yes | head -c 1000001").await.len(), 1_000_001);
+
+    place.hosts.run("a1", &format!("kill -KILL {shell}"));
+    assert_eq!(text("echo once >>count; cat count").await, "once\n");
+    // The output of a cancelled script must not reach the next one.
+    tokio::time::timeout(std::time::Duration::from_millis(100), text("sleep 2; echo late")).await.ok();
+    let root = session.as_root(None).await.unwrap();
+    assert_eq!(root.run("id -un").await.unwrap().text().unwrap() + &text("id -un").await, "root\nadmin\n");
+}
