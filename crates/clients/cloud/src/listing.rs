@@ -67,6 +67,9 @@ struct State {
     /// New machines, with the time until which it is normal that a list omits them.
     unlisted: BTreeMap<MachineId, Instant>,
     removed: BTreeSet<MachineId>,
+    /// Indexes of `machines`, which each connection needs. They may have outdated entries.
+    by_address: BTreeMap<IpAddr, MachineId>,
+    public: BTreeSet<MachineId>,
     /// Numbers of calls: the last that has begun, the last that has succeeded, and the first that shows all orders.
     begun: u64,
     finished: u64,
@@ -77,6 +80,13 @@ struct State {
 }
 
 impl State {
+    fn insert(&mut self, found: CloudMachine) {
+        let id = found.machine.id.clone();
+        self.by_address.extend(found.machine.addresses.iter().map(|address| (*address, id.clone())));
+        self.public.extend(found.public.map(|_| id.clone()));
+        self.machines.insert(id, found);
+    }
+
     /// A series of orders is followed by one listing, unless it is long.
     fn list_soon(&mut self) {
         let now = Instant::now();
@@ -92,6 +102,8 @@ impl Listing {
             machines: BTreeMap::new(),
             unlisted: BTreeMap::new(),
             removed: BTreeSet::new(),
+            by_address: BTreeMap::new(),
+            public: BTreeSet::new(),
             begun: 0,
             finished: 0,
             current_from: 1,
@@ -129,7 +141,9 @@ impl Listing {
         self.state.send_modify(|state| {
             let id = created.machine.id.clone();
             state.unlisted.insert(id.clone(), Instant::now() + self.visible_within);
-            state.machines.entry(id).or_insert(created);
+            if !state.machines.contains_key(&id) {
+                state.insert(created);
+            }
             state.list_soon();
         });
     }
@@ -181,8 +195,25 @@ impl Listing {
             .hint("`muster up` creates a new one")
     }
 
-    pub(crate) fn find(&self, condition: impl Fn(&CloudMachine) -> bool) -> Option<CloudMachine> {
-        self.state.borrow().machines.values().find(|found| condition(found)).cloned()
+    pub(crate) fn at(&self, address: IpAddr) -> Option<CloudMachine> {
+        let state = self.state.borrow();
+        let indexed = state.by_address.get(&address).and_then(|id| state.machines.get(id));
+        indexed
+            .into_iter()
+            .chain(state.machines.values())
+            .find(|found| found.machine.addresses.contains(&address))
+            .cloned()
+    }
+
+    pub(crate) fn with_public_address(&self) -> Vec<CloudMachine> {
+        let state = self.state.borrow();
+        state
+            .public
+            .iter()
+            .filter_map(|id| state.machines.get(id))
+            .filter(|found| found.public.is_some())
+            .cloned()
+            .collect()
     }
 
     pub(crate) async fn with_tags(&self, tags: &Tags) -> Result<Vec<Machine>> {
@@ -200,20 +231,63 @@ impl Listing {
             state.pause = (state.pause * 2).min(PAUSE_LONGEST);
             state.next = Instant::now() + state.pause;
         });
-        let listed = self.source.machines().await?;
+        // A list shows the machines of any moment since its call.
+        let asked = Instant::now();
+        let mut listed = self.source.machines().await?;
         self.state.send_modify(|state| {
             let now = Instant::now();
-            state.unlisted.retain(|id, until| now < *until && self.source.ended(id).is_none());
+            state.unlisted.retain(|id, until| asked < *until && self.source.ended(id).is_none());
             state.machines.retain(|id, _| state.unlisted.contains_key(id));
-            for found in listed.into_iter().filter(|found| !state.removed.contains(&found.machine.id)) {
+            state.public.retain(|id| state.machines.contains_key(id));
+            listed.retain(|found| !state.removed.contains(&found.machine.id));
+            for found in listed {
                 if let Some(until) = state.unlisted.get_mut(&found.machine.id) {
                     *until = (*until).min(now + self.source.replica_lag());
                 }
-                state.machines.insert(found.machine.id.clone(), found);
+                state.insert(found);
             }
             state.finished = state.begun;
             state.listed_at = Some(now);
         });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_provider::MachineState;
+    use muster_types::{ClientToken, Timestamp};
+
+    use super::*;
+
+    struct SlowAndEmpty;
+
+    #[async_trait]
+    impl Source for SlowAndEmpty {
+        async fn machines(&self) -> Result<Vec<CloudMachine>> {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Ok(Vec::new())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_list_that_is_older_than_a_machine_does_not_end_it() {
+        let listing = Listing::new(Arc::new(SlowAndEmpty), Duration::ZERO);
+        let machine = Machine {
+            id: MachineId::new("1"),
+            name: "web-1".parse().unwrap(),
+            token: ClientToken::new("1"),
+            tags: Tags::new(),
+            state: MachineState::Creating,
+            addresses: Vec::new(),
+            created_at: Timestamp::now(),
+            detail: None,
+            diagnosis: None,
+            size: None,
+        };
+        let created = CloudMachine { machine, public: None, brings_agent: false, is_stopping: false };
+        let (listed, ()) = tokio::join!(listing.fresh(), async { listing.created(created) });
+        assert_eq!(listed.unwrap().len(), 1);
+        assert!(listing.fresh().await.unwrap().is_empty());
     }
 }

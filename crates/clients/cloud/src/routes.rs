@@ -72,10 +72,8 @@ impl Routes {
     }
 
     fn gateway(&self) -> Option<String> {
-        let mut machines = self.listing.all();
-        machines.retain(|found| {
-            found.public.is_some() && matches!(found.machine.state, MachineState::Running | MachineState::Creating)
-        });
+        let mut machines = self.listing.with_public_address();
+        machines.retain(|found| matches!(found.machine.state, MachineState::Running | MachineState::Creating));
         machines.sort_by_key(|found| found.machine.created_at);
         let chosen = machines.get(self.gateway.lock().checked_rem(machines.len())?)?;
         Some(self.logins.target(&chosen.machine.id, chosen.public?, None).host)
@@ -124,7 +122,7 @@ impl Routes {
     }
 
     async fn locate(&self, address: IpAddr) -> io::Result<(CloudMachine, Route)> {
-        let find = || self.listing.find(|found| found.machine.addresses.contains(&address));
+        let find = || self.listing.at(address);
         if find().is_none() {
             self.listing.fresh().await.map_err(unreachable)?;
         }
@@ -163,7 +161,7 @@ fn unreachable(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io
 #[async_trait]
 impl Dialer for Routes {
     async fn look_up(&self, address: IpAddr) -> io::Result<()> {
-        if self.listing.find(|found| found.machine.addresses.contains(&address)).is_some() {
+        if self.listing.at(address).is_some() {
             return Ok(());
         }
         self.listing.recent().await.map(drop).map_err(unreachable)
@@ -180,7 +178,7 @@ impl Dialer for Routes {
 
     async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
         self.listing.recent().await.map_err(unreachable)?;
-        let route = self.listing.find(|found| found.machine.id == *machine).and_then(|found| self.to(&found));
+        let route = self.listing.known(machine).and_then(|found| self.to(&found));
         let route = route.ok_or_else(|| unreachable(format!("{machine} has no address")))?;
         self.logins.log_in_anew(&self.logins.target(machine, route.address, route.through.as_deref())).await
     }
