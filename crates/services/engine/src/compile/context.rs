@@ -354,20 +354,22 @@ pub struct ClusterView {
     networks: Arc<Networks>,
 }
 
-/// Caches the last `ClusterView` with its members, since many nodes are rendered with the same members.
+/// Caches the last `ClusterView`s with their members, since a plan renders each node with the same few sets of members.
 #[derive(Debug, Default)]
-pub(super) struct LastView(Mutex<Option<(Members, Arc<ClusterView>)>>);
+pub(super) struct LastView(Mutex<Vec<(Members, Arc<ClusterView>)>>);
 
 impl LastView {
+    const KEPT: usize = 4;
+
     pub(super) fn get(&self, members: &Members, make: impl FnOnce() -> ClusterView) -> Arc<ClusterView> {
         let mut last = self.0.lock();
-        if let Some((of, view)) = &*last
-            && of == members
-        {
+        if let Some((_, view)) = last.iter().find(|(of, _)| of.0.is_copy_of(&members.0)) {
             return Arc::clone(view);
         }
-        let view = Arc::new(make());
-        *last = Some((members.clone(), Arc::clone(&view)));
+        let equal = last.first().filter(|(of, _)| of == members);
+        let view = equal.map_or_else(|| Arc::new(make()), |(_, view)| Arc::clone(view));
+        last.insert(0, (members.clone(), Arc::clone(&view)));
+        last.truncate(Self::KEPT);
         view
     }
 }

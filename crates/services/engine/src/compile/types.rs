@@ -145,6 +145,12 @@ pub struct Members(pub MemberMap);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberMap(Arc<BTreeMap<NodeName, Member>>);
 
+impl MemberMap {
+    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 impl Deref for MemberMap {
     type Target = BTreeMap<NodeName, Member>;
 

@@ -268,7 +268,9 @@ impl Comparison<'_> {
 /// The members, including those that will be removed.
 fn with(members: &Members, leaving: &BTreeMap<NodeName, Member>) -> Members {
     let mut all = members.clone();
-    all.0.extend(leaving.iter().map(|(name, member)| (name.clone(), member.clone())));
+    for (name, member) in leaving {
+        all.0.insert(name.clone(), member.clone());
+    }
     all
 }
 

@@ -182,14 +182,17 @@ impl RunState {
 
     pub(crate) fn set_address(&self, node: &NodeName, found: &[IpAddr], other: OtherAddresses) {
         let mut members = self.members.lock();
-        let Some(member) = members.0.get_mut(node) else { return };
+        let Some(member) = members.0.get(node) else { return };
         let is_other = member.addresses != found || member.values.addresses != other;
         if is_other && !member.addresses.is_empty() {
             self.moved.store(true, Ordering::Relaxed);
         }
-        member.addresses = found.to_vec();
-        member.values.addresses = other;
-        let state = address_of(Some(member));
+        // Changing the members copies them.
+        if is_other && let Some(member) = members.0.get_mut(node) {
+            member.addresses = found.to_vec();
+            member.values.addresses = other;
+        }
+        let state = address_of(members.0.get(node));
         drop(members);
         if let Some(address) = self.addresses.get(node) {
             address.send_replace(state);
@@ -202,9 +205,11 @@ impl RunState {
     /// Stores the facts that a node reports.
     pub(crate) fn set_facts(&self, node: &NodeName, facts: &NodeFacts) {
         let mut members = self.members.lock();
-        let Some(member) = members.0.get_mut(node) else { return };
+        let Some(member) = members.0.get(node) else { return };
         let is_other = member.facts.as_ref() != Some(facts);
-        member.facts = Some(facts.clone());
+        if is_other && let Some(member) = members.0.get_mut(node) {
+            member.facts = Some(facts.clone());
+        }
         drop(members);
         if let Some(address) = self.addresses.get(node) {
             address.send_replace(Address::Joined);

@@ -11,6 +11,8 @@ use super::state::Rollout;
 #[derive(Default)]
 pub(crate) struct Batches {
     groups: BTreeMap<GroupName, Vec<Vec<NodeName>>>,
+    /// The group of each node, and the index of its batch.
+    places: BTreeMap<NodeName, (GroupName, usize)>,
     /// The groups in which a node waits for its batch before it gets a new machine, and so a new address.
     pub(crate) replacing: BTreeSet<GroupName>,
     /// The nodes that are ready, have failed, or were skipped.
@@ -38,6 +40,9 @@ impl Batches {
             if batches.iter().skip(1).flatten().any(|node| verbs[node] == Verb::Replace) {
                 all.replacing.insert(planned.group.clone());
             }
+            for (index, batch) in batches.iter().enumerate() {
+                all.places.extend(batch.iter().map(|node| (node.clone(), (planned.group.clone(), index))));
+            }
             all.groups.insert(planned.group.clone(), batches);
         }
         all
@@ -46,7 +51,7 @@ impl Batches {
     /// The batches that come before the node's own.
     pub(crate) fn before(&self, group: &GroupName, node: &NodeName) -> &[Vec<NodeName>] {
         let batches = self.groups.get(group).map(Vec::as_slice).unwrap_or_default();
-        &batches[..batches.iter().position(|batch| batch.contains(node)).unwrap_or(0)]
+        &batches[..self.places.get(node).filter(|(own, _)| own == group).map_or(0, |(_, index)| *index)]
     }
 
     pub(crate) async fn wait_for(&self, batches: &[Vec<NodeName>]) {
@@ -69,6 +74,10 @@ impl Batches {
     }
 
     pub(crate) fn end(&self, node: &NodeName) {
-        self.ended.send_if_modified(|ended| ended.insert(node.clone()));
+        let Some((group, index)) = self.places.get(node) else { return };
+        // Only the end of a batch wakes the nodes that wait.
+        let batch = &self.groups[group][*index];
+        self.ended
+            .send_if_modified(|ended| ended.insert(node.clone()) && batch.iter().rev().all(|it| ended.contains(it)));
     }
 }

@@ -301,8 +301,7 @@ impl<'a> Planner<'a> {
             return !self.engine.config.policy.replace.contains(&action.node);
         }
         let has_document = |members| self.files.new.render(&action.node, members).is_ok_and(|new| new.hash == *hash);
-        let known = &self.prepared.known.members;
-        !has_document(&self.members) && (*known == self.members || !has_document(known))
+        !has_document(&self.members) && !has_document(&self.prepared.known.members)
     }
 
     fn role(&self, action: &Action, record: &NodeRecord, is_failing: bool) -> Role {
