@@ -415,7 +415,10 @@ features:
     reload:
       - name: slurm-upkeep
         files: [/etc/slurm/settings, /etc/systemd/system/slurm-upkeep.service, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins]
-        command: slurm-node configure && systemctl enable slurm-upkeep && systemctl restart slurm-upkeep
+        # Only a unit that systemd has loaded needs its reload.
+        command: >-
+          slurm-node configure && systemctl enable $(systemctl is-enabled slurm-upkeep | sed -n 's/^disabled$/--no-reload/p') slurm-upkeep
+          && systemctl restart slurm-upkeep
 
 roles:
   head:

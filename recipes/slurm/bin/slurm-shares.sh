@@ -241,8 +241,9 @@ wait_for_mounts() {
 }
 
 start() {
-  systemctl daemon-reload
-  systemctl enable --now --quiet slurm-shares || exit
+  # systemd reads a unit anew that it has not used yet, and a reload takes long.
+  if systemctl is-enabled --quiet slurm-shares || systemctl is-active --quiet slurm-shares; then systemctl daemon-reload; fi
+  systemctl enable --no-reload --quiet slurm-shares && systemctl start slurm-shares || exit
   end=$(($(date +%s) + 300))
   until systemctl reload slurm-shares 2> /dev/null; do
     said=$(grep -E 'would hide|already|symbolic link|does not start' /run/slurm-shares.error) && fail "$said"

@@ -36,6 +36,7 @@ spare_jobs() {
 # The time limit is that of the reload.
 # Jobs that wait for a node to be powered on do not count: it cannot be created during this run, and they survive a restart.
 launching() {
+  [ -n "$(squeue -h -a -t CF,R -o %i)" ] || return 0
   waiting=$(sinfo -h -a -t powering_up,powered_down -o %N | paste -sd ,)
   # Time for slurm-await-nodes to end.
   [ -z "$waiting" ] || sleep 1
