@@ -79,7 +79,7 @@ UsePAM no
 UseDNS no
 Subsystem sftp internal-sftp
 # The default key exchange takes ten times the processor time.
-KexAlgorithms curve25519-sha256
+KexAlgorithms curve25519-sha256,curve25519-sha256@libssh.org
 SETTINGS
 
 ip link set lo up

@@ -30,7 +30,7 @@ pub struct Agent {
 }
 
 /// Adds the parts of the agent: each adds its routes, its fields of the status and its background tasks here.
-fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), AgentError> {
+fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>, has_gossip: bool) -> Result<(), AgentError> {
     status::add(parts);
     load::add(parts);
     memory_kills::add(parts);
@@ -42,7 +42,9 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     crate::certificates::add(parts, &applier);
     checks::routes::add(parts, &applier);
     exec::routes::add(parts, &applier);
-    membership::routes::add(parts, &applier);
+    if has_gossip {
+        membership::routes::add(parts, &applier);
+    }
     worker::add(parts, &applier);
     services::add(parts, &applier);
     crate::vpn::add(parts, &applier);
@@ -87,7 +89,7 @@ impl Agent {
         };
         let tickets = Arc::new(TicketIssuer::new().map_err(|source| AgentError::Tickets { source })?);
         let mut parts = Parts::new(Arc::new(node));
-        add_parts(&mut parts, &tickets)?;
+        add_parts(&mut parts, &tickets, config.has_gossip)?;
         Ok(Self { listener, tickets, parts, ready })
     }
 

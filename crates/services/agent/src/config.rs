@@ -29,6 +29,8 @@ pub struct AgentConfig {
     pub node_limits: CurrentLimits,
     /// Whether to report processes that the kernel has killed for lack of memory; false if the provider does.
     pub reports_memory_kills: bool,
+    /// False for simulated nodes, of which thousands share one machine.
+    pub has_gossip: bool,
 }
 
 /// Limits that the node may not be able to see itself; `None` means no limit.
@@ -53,6 +55,7 @@ impl AgentConfig {
             limits: AgentLimits::default(),
             node_limits: Box::new(NodeLimits::default),
             reports_memory_kills: true,
+            has_gossip: true,
         }
     }
 }

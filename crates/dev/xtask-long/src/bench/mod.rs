@@ -63,13 +63,17 @@ enum Name {
     Exec(hosts::ExecArgs),
     /// `up` on 20 existing hosts, and adding a host to 1 and to 100
     Hosts(hosts::UpArgs),
-    /// A playbook with 20 tasks on 20 hosts, compared with Ansible over SSH with pipelining
-    Play(hosts::PlayArgs),
+    /// Files and accounts on ten hosts: the first `up`, an edit and no change; compared with pyinfra, and Ansible with Mitogen
+    Configure(hosts::configure::Args),
+    /// The same job as a playbook, compared with Ansible with Mitogen over SSH
+    Play(hosts::configure::Args),
+    /// `plan`, an edit and `history` with 200 and 2,000 simulated nodes, and after 1,000 versions
+    Sizes(nodes::sizes::Args),
     /// 20, 50 and 100 nodes on the test server of EC2: time until ready, and calls
     Ec2(ec2::Args),
     /// Our gossip agent compared with Serf's: memory, joins, events, failures and queries, with 10 and 30 agents
     Gossip(gossip::Args),
-    /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
+    /// Tasks per second, latency, and a million waiting tasks; compared with `HyperQueue`, Celery, `xargs` and plain spawning
     Tasks(tasks::Args),
     /// The state in `PostgreSQL` compared with `SQLite`: tasks per second, 100 clusters of 200 nodes, and a takeover
     State(state::Args),
@@ -108,7 +112,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
-        Name::Play(play) => ("play", hosts::play(play, &program)?),
+        Name::Play(play) => ("play", hosts::configure::play(play, &program)?),
+        Name::Configure(job) => ("configure", hosts::configure::run(job, &program)?),
+        Name::Sizes(sizes) => ("sizes", nodes::sizes::run(sizes, &program)?),
         Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Vms(vms) => ("vms", vms::run(vms, &program)?),

@@ -1,7 +1,7 @@
 //! Measures the Slurm cluster from the example: time until the first job, cold and warm, adding a node, and down.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,6 +16,9 @@ pub(super) struct Args {
     /// How often everything except the cold start is measured; the result is the median
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
+    /// An earlier release of the program, which takes turns with this one
+    #[arg(long, value_name = "PATH")]
+    earlier: Option<PathBuf>,
 }
 
 const EXAMPLE: &str = "examples/slurm.yaml";
@@ -36,8 +39,9 @@ const METHOD: &str = "Method: `examples/slurm.yaml`. *cold* starts with an empty
     package downloaded and installed. *warm* uses the existing images. Both are measured from starting `up` until \
     `srun` on all compute nodes has printed their names; *up alone* is the part until every node is ready. *one \
     node more* is `muster scale`, followed by `srun` with the additional node. *down* ends when the provider lists \
-    no more machines. The last figure is the time of `srun hostname` with `production`, `count: 0..1` and a controller.\n\n\
-    Aims: cold 150 s, warm 2 s; 10 s for a job whose node has to be created.";
+    no more machines. The job whose node has to be created is `srun hostname` with `count: 0..1` and a controller. Without \
+    `edition`, there are no shared homes and no `production`, as in version 0.3.\n\n\
+    Aims: cold 150 s, warm a quarter less than version 0.3 (`--earlier`); 10 s for a job whose node has to be created.";
 
 /// The measurements of one cluster from `up` to `down`.
 struct Run {
@@ -51,19 +55,36 @@ struct Run {
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     muster_testkit::require_nodes();
     let example = fs_err::read_to_string(workspace::root().join(EXAMPLE))?;
-    let sandbox = Sandbox::alone(program);
+    let sandbox = if args.earlier.is_some() { Sandbox::new(program) } else { Sandbox::alone(program) };
     sandbox.write("slurm.yaml", &example);
     say("cold: nothing is cached");
     let cold = measure(&sandbox).context("the cold run")?;
     print_run("cold", &cold);
-    let mut warm = Vec::new();
+    let plain = example.replace("edition: 2027\n", "");
+    let earlier = args.earlier.as_ref().map(|program| Sandbox::new(program).with_images());
+    if let Some(earlier) = &earlier {
+        earlier.write("slurm.yaml", &plain);
+        measure(earlier).context("the first run of the earlier program")?;
+    }
+    let (mut warm, mut without_edition, mut former) = (Vec::new(), Vec::new(), Vec::new());
     for number in 1..=args.runs {
         let run = measure(&sandbox).with_context(|| format!("warm run {number}"))?;
         print_run(&format!("warm, run {number}"), &run);
         warm.push(run);
+        sandbox.write("slurm.yaml", &plain);
+        without_edition.push(measure(&sandbox)?.first_job);
+        sandbox.write("slurm.yaml", &example);
+        former.extend(earlier.as_ref().map(measure).transpose()?.map(|run| run.first_job));
     }
     let elastic = measure_elastic(&sandbox, args.runs).context("the elastic cluster")?;
-    table(&cold, &warm, elastic)
+    let mut text = table(&cold, &warm, elastic)?;
+    let time = median(without_edition).context("there are runs")?;
+    writeln!(text, "| up to the first job, without `edition` | | {} |", milliseconds(time))?;
+    if let Some((earlier, time)) = earlier.zip(median(former)) {
+        let name = muster(&earlier, &["--version"]).stdout;
+        writeln!(text, "| the same with {} | | {} |", name.trim(), milliseconds(time))?;
+    }
+    Ok(format!("{text}\n{METHOD}"))
 }
 
 /// The median time of a job for which the controller has to create a node.
@@ -144,7 +165,6 @@ fn table(cold: &Run, warm: &[Run], elastic: Duration) -> Result<String> {
         writeln!(text, "| {name} | {} | {} |", milliseconds(figure(cold)), milliseconds(middle))?;
     }
     writeln!(text, "| a job whose node has to be created | | {} |", milliseconds(elastic))?;
-    write!(text, "\n{METHOD}")?;
     Ok(text)
 }
 

@@ -40,7 +40,7 @@ const SETTLING: Duration = Duration::from_secs(20);
 const METHOD: &str = "Method: PostgreSQL runs on this machine with its default settings, and is reached by TCP without TLS. Tasks are \
     measured as in [tasks](#tasks). The clusters are records without machines, whose provider cannot be opened, so the memory is that \
     of a controller that follows and lists them but asks no agent. The takeover lasts from the kill of the active controller until the \
-    other one serves.\n\nAims: half of SQLite's rate, `ls` in 1 s, a controller below 1 GB, a takeover within 10 s.\n\nLimits of the next \
+    other one serves.\n\nAims: 60 % of SQLite's rate of no-ops, `ls` in 1 s, a controller below 1 GB, a takeover within 10 s.\n\nLimits of the next \
     factor of ten: `ls` reads and parses every node's record; one controller has at most 1,000 clusters, and asks all their agents every \
     15 s; one thread and one lock serve the whole queue.";
 

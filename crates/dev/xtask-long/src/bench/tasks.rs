@@ -1,5 +1,5 @@
-//! Measures the task queue: programs per second, latency, and the cost of a million waiting tasks; compared with Celery,
-//! `xargs` and plain spawning.
+//! Measures the task queue: programs per second, latency, and the cost of a million waiting tasks; compared with `HyperQueue`,
+//! Celery, `xargs` and plain spawning.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,8 @@ const METHOD: &str = "Method: everything runs on this machine with two tasks in 
     while `xargs -P2 -n1` and plain spawning (two threads in Rust, output through pipes) keep nothing. *no-ops* \
     end as soon as they are received: ours are separate tasks that a client takes like a worker, Celery's are \
     functions that return immediately. *one at a time* is the median time of 100 tasks from submission to the \
-    notification of their end. *waiting* are separate tasks, not an array.";
+    notification of their end. *waiting* are separate tasks, not an array. HyperQueue 0.27 runs from its Python \
+    package, with one worker for each processor, which is its fastest setting; it keeps no output and no journal.";
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let sandbox = Sandbox::new(program);
@@ -67,11 +68,13 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
 
     let xargs = best(args.runs, || xargs(args.tasks))?;
     let floor = best(args.runs, || spawn(args.tasks))?;
+    let [peer_programs, peer_one] = hyperqueue(args)?;
     let peers = [("Redis", Server::redis(None)), ("RabbitMQ", Server::rabbitmq(None))];
     let rate = |took: Duration| format!("{:.0}/s", f64::from(args.tasks) / took.as_secs_f64());
     let mut text =
         format!("Medians of {} runs.\n\n| | programs | no-ops | one at a time |\n|---|--:|--:|--:|\n", args.runs);
     writeln!(text, "| muster | {} | {} | {} |", rate(programs), rate(noops), milliseconds(one))?;
+    writeln!(text, "| HyperQueue | {} | | {} |", rate(peer_programs), milliseconds(peer_one))?;
     for (name, server) in peers {
         let [noop, process, one] = celery(&server, args.tasks)?;
         writeln!(text, "| Celery with {name} | {} | {} | {} |", rate(process), rate(noop), milliseconds(one))?;
@@ -80,7 +83,8 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let share = floor.as_secs_f64() / programs.as_secs_f64() * 100.0;
     writeln!(
         text,
-        "\nThat is {share:.0} % of plain spawning. An array of a million is accepted in {}.\n",
+        "\nPrograms run at {:.2} times the rate of HyperQueue, and at {share:.0} % of plain spawning. An array of a million is accepted in {}.\n",
+        peer_programs.div_duration_f64(programs),
         milliseconds(million)
     )?;
     write!(
@@ -194,9 +198,22 @@ fn spawn(count: u32) -> Result<Duration> {
     Ok(start.elapsed())
 }
 
+/// The times for the programs, and for a single one.
+fn hyperqueue(args: &Args) -> Result<[Duration; 2]> {
+    let mut command = Command::new(interpreter("hyperqueue-1", &["hyperqueue==0.27.0"])?);
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/src/bench/hyperqueue_peer.py"));
+    command.args([args.tasks, args.runs].map(|number| number.to_string()));
+    // Its server listens on all addresses.
+    let network = muster_testkit::Network::new();
+    let _inside = network.enter();
+    let printed = Running::start(command).wait_within(LIMIT).success().stdout;
+    let seconds: [f64; 2] = serde_json::from_str(printed.lines().last().unwrap_or_default())?;
+    Ok(seconds.map(Duration::from_secs_f64))
+}
+
 /// The times for no-ops, for programs, and for a single program.
 fn celery(server: &Server, count: u32) -> Result<[Duration; 3]> {
-    let python = interpreter()?;
+    let python = interpreter("celery-1", &LIBRARIES)?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bench/celery_peer.py");
     let redis = Server::redis(None);
     let command = |words: &[&str]| {
@@ -213,9 +230,9 @@ fn celery(server: &Server, count: u32) -> Result<[Duration; 3]> {
     Ok([figure("noop_s")?, figure("process_s")?, figure("one_s")?])
 }
 
-fn interpreter() -> Result<PathBuf> {
+pub(super) fn interpreter(name: &str, libraries: &[&str]) -> Result<PathBuf> {
     let folder = workspace::root().join("target/tmp");
     fs_err::create_dir_all(&folder)?;
     let folder = folder.to_str().context("the target folder's path is a text")?;
-    Ok(python(folder, "celery-1", &LIBRARIES))
+    Ok(python(folder, name, libraries))
 }

@@ -138,7 +138,7 @@ pub const SOAKS: &[Soak] = &[
                limits and usage of containers, and Galaxy on a volume that outlasts its database.",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
         work: Work::Tests(
-            Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq"]),
+            Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq", "rsync"]),
         ),
     },
     Soak {

@@ -1,6 +1,8 @@
 //! Measures local nodes: time until ready, memory, and the cost of changes.
 
 pub(super) mod rollout;
+mod simulated;
+pub(super) mod sizes;
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -1,12 +1,14 @@
 //! Measures existing hosts: a command on all of them, compared with other parallel shells, and the time of `up`.
 
+pub(super) mod configure;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use muster_testkit::{Inside, Running, Sandbox, SshHosts};
+use muster_testkit::{Inside, Output, Running, Sandbox, SshHosts};
 use xtask::out::say;
 use xtask::setup;
 
@@ -90,13 +92,17 @@ impl Lab {
         all.into_iter().map(|times| median(times).context("there was no run")).collect()
     }
 
-    fn time(&self, line: &str, count: u8) -> Result<Duration> {
+    fn shell(&self, line: &str, count: u8) -> Output {
         let like = self.sandbox.command::<&str>(&[]);
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(self.sandbox.work()).env_clear();
         shell.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
         shell.env("MUSTER", self.sandbox.program()).env("CONFIG", self.hosts.config()).env("N", count.to_string());
-        let output = Running::start(shell).wait_within(LIMIT);
+        Running::start(shell).wait_within(LIMIT)
+    }
+
+    fn time(&self, line: &str, count: u8) -> Result<Duration> {
+        let output = self.shell(line, count);
         ensure!(output.stdout.matches("Linux").count() == usize::from(count), "not all hosts have answered: {output}");
         say(&format!("{count} hosts, {}: {line}", milliseconds(output.elapsed)));
         Ok(output.elapsed)
@@ -126,48 +132,6 @@ pub(super) fn exec(args: &ExecArgs, program: &Path) -> Result<String> {
         writeln!(text, "| {count} | {} | {without} | {with} |", peers.join(" | "))?;
     }
     Ok(format!("{text}\n{EXEC_METHOD}"))
-}
-
-#[derive(Debug, clap::Args)]
-pub(super) struct PlayArgs {
-    /// Number of hosts
-    #[arg(long, default_value_t = 20)]
-    hosts: u8,
-    /// Number of tasks
-    #[arg(long, default_value_t = 20)]
-    tasks: usize,
-}
-
-const PLAY_METHOD: &str = "Method: one run of each. The hosts are namespaces with sshd on the same machine. Each task is the module `ping`, \
-    and the last one prints the result of `uname`. Both use the same `ansible-playbook`, with a fork for each host, and without facts or a \
-    search for Python. Over SSH, it uses pipelining and persistent connections. Aim: no more time than over SSH.";
-
-pub(super) fn play(&PlayArgs { hosts, tasks }: &PlayArgs, program: &Path) -> Result<String> {
-    setup::ensure()?;
-    if !setup::is_there("ansible-playbook") {
-        setup::install(&["ansible-core"])?;
-    }
-    let program = &fs_err::canonicalize(program)?;
-    let lab = Lab::new(SshHosts::with_program(hosts, program), program);
-    lab.up(hosts);
-    let last = "{ command: uname, register: name }, { debug: { var: name.stdout } }";
-    let tasks_text = "{ ping: }, ".repeat(tasks.saturating_sub(1));
-    lab.sandbox.write("site.yml", &format!("[{{ hosts: all, gather_facts: false, tasks: [{tasks_text}{last}] }}]"));
-    let (common, options) = ("export LC_ALL=C.UTF-8 ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3", "--forks $N");
-    let over_ssh = format!(
-        "{common} ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS=\"-F $CONFIG -o ControlMaster=auto -o ControlPersist=15\"; \
-         ansible-playbook -i \"$(seq -s , -f n%g $N),\" {options} site.yml"
-    );
-    let own = lab.time(&format!("{common}; $MUSTER play '*' site.yml -- {options}"), hosts)?;
-    let theirs = lab.time(&over_ssh, hosts)?;
-    // Until the persistent connections have ended.
-    std::thread::sleep(Duration::from_secs(17));
-    Ok(format!(
-        "| hosts | tasks | Ansible over SSH | muster play | muster / SSH |\n|--:|--:|--:|--:|--:|\n| {hosts} | {tasks} | {} | {} | {:.2} |\n\n{PLAY_METHOD}",
-        milliseconds(theirs),
-        milliseconds(own),
-        own.div_duration_f64(theirs)
-    ))
 }
 
 pub(super) fn up(&UpArgs { new, existing }: &UpArgs, program: &Path) -> Result<String> {

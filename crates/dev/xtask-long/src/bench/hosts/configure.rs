@@ -1,0 +1,151 @@
+//! Measures one job on existing hosts, files and accounts, with `up`, `play`, pyinfra, and Ansible with Mitogen.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use muster_testkit::SshHosts;
+use serde_json::{Map, Value, json};
+use xtask::out::say;
+use xtask::setup;
+
+use super::Lab;
+use crate::bench::measure::{median, milliseconds};
+use crate::bench::tasks::interpreter;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::bench) struct Args {
+    /// Number of hosts
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(2..=240))]
+    hosts: u8,
+    /// Number of files
+    #[arg(long, default_value_t = 20, alias = "tasks", value_parser = clap::value_parser!(u8).range(1..))]
+    files: u8,
+    /// How often each tool is measured; the result is the median
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    runs: u8,
+}
+
+const LIBRARIES: [&str; 3] = ["ansible-core==2.18.19", "mitogen==0.3.54", "pyinfra==3.10.0"];
+const ACCOUNTS: [&str; 3] = ["user1", "user2", "user3"];
+/// Each with the content of the first file.
+const STEPS: [(&str, &str); 3] = [("first run", "old"), ("after one edit", "new"), ("without changes", "new")];
+
+const UP: &str = "$MUSTER up";
+const PYINFRA: &str =
+    "$PYTHON -m pyinfra -y --parallel $N --data ssh_config_file=$CONFIG $(seq -s , -f a%g $N) deploy.py";
+const MITOGEN: &str = "ansible-playbook -i $(seq -s , -f n%g $N) site.yml";
+const PLAY: &str = "$MUSTER play '*' site.yml";
+const PLAIN_PLAY: &str = "ANSIBLE_STRATEGY=linear $MUSTER play '*' site.yml";
+
+const METHOD: &str = "Method: each run of a tool gets new hosts with a real sshd, which share this machine's processors. The tools take \
+    turns, and the files and accounts are read back after each step. The first `up` also sends the program, and starts and enrols the \
+    agents. Its edit is a rollout with a health check; the peers change all hosts at once, and check nothing. pyinfra 3.10 skips its \
+    search for changes (`-y`). Ansible 2.18 has Mitogen 0.3.54 and a fork for each host, and neither gathers facts nor searches for \
+    Python.\n\nAims: 3, 40 and 100 times as fast as the faster peer.";
+const PLAY_METHOD: &str = "Method: the first run of the playbook of [configure](#configure), with the same Ansible and settings. The \
+    agents run already. Without Mitogen, it is measured once.\n\nAim: as fast as Ansible with Mitogen.";
+
+pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
+    let [own, pyinfra, mitogen] = medians(args, program, [UP, PYINFRA, MITOGEN], STEPS.len())?;
+    let mut text = args.title()
+        + "| | `muster up` | pyinfra | Ansible with Mitogen | faster peer / muster |\n|---|--:|--:|--:|--:|\n";
+    for (step, (name, _)) in STEPS.iter().enumerate() {
+        let times = [own[step], pyinfra[step], mitogen[step]].map(milliseconds).join(" | ");
+        writeln!(text, "| {name} | {times} | {:.1} |", pyinfra[step].min(mitogen[step]).div_duration_f64(own[step]))?;
+    }
+    Ok(format!("{text}\n{METHOD}"))
+}
+
+pub(in crate::bench) fn play(args: &Args, program: &Path) -> Result<String> {
+    let [own, theirs] = medians(args, program, [PLAY, MITOGEN], 1)?.map(|times| times[0]);
+    let plain = measure(args, program, PLAIN_PLAY, 1)?[0];
+    let mut text = args.title() + "| | time | compared with the first |\n|---|--:|--:|\n";
+    for (name, time) in [
+        ("Ansible with Mitogen, over SSH", theirs),
+        ("`muster play` with Mitogen", own),
+        ("`muster play` without it", plain),
+    ] {
+        writeln!(text, "| {name} | {} | {:.2} |", milliseconds(time), time.div_duration_f64(theirs))?;
+    }
+    Ok(format!("{text}\n{PLAY_METHOD}"))
+}
+
+/// For each tool, the median of each step.
+fn medians<const N: usize>(args: &Args, program: &Path, lines: [&str; N], steps: usize) -> Result<[Vec<Duration>; N]> {
+    setup::ensure()?;
+    let mut all = [const { Vec::new() }; N];
+    for _ in 0..args.runs {
+        for (line, runs) in lines.iter().zip(&mut all) {
+            runs.push(measure(args, program, line, steps)?);
+        }
+    }
+    Ok(all.map(|runs| (0..steps).filter_map(|step| median(runs.iter().map(|run| run[step]).collect())).collect()))
+}
+
+fn measure(args: &Args, program: &Path, line: &str, steps: usize) -> Result<Vec<Duration>> {
+    let python = interpreter("configure-1", &LIBRARIES)?;
+    let environment = python.ancestors().nth(2).context("the interpreter is in an environment")?.display();
+    let lab = Lab::new(SshHosts::new(args.hosts, 0), &fs_err::canonicalize(program)?);
+    let settings = format!(
+        "export PYTHON={environment}/bin/python PATH=$PWD/bin:$PATH LC_ALL=C.UTF-8 ANSIBLE_FORKS=$N ANSIBLE_SSH_ARGS=\"-F $CONFIG\" \
+         ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 ANSIBLE_STRATEGY=mitogen_linear \
+         ANSIBLE_STRATEGY_PLUGINS=$(echo {environment}/lib/*/site-packages/ansible_mitogen/plugins/strategy)"
+    );
+    let shell = |line: &str| lab.shell(&format!("{settings}; {line}"), args.hosts).success();
+    lab.sandbox.write("bin/ansible-playbook", "#!/bin/sh\nexec \"$PYTHON\" -m ansible playbook \"$@\"\n");
+    shell(&format!("chmod +x bin/*; $PYTHON -m compileall -qq {environment}/lib; sync"));
+    if [PLAY, PLAIN_PLAY].contains(&line) {
+        lab.up(args.hosts);
+    }
+
+    let mut times = Vec::new();
+    for (name, first) in &STEPS[..steps] {
+        let content = args.write_job(&lab, first);
+        let took = shell(line).elapsed;
+        say(&format!("{name}, {}: {line}", milliseconds(took)));
+        times.push(took);
+        let script = format!("id {} >/dev/null && cat /etc/bench-*", ACCOUNTS.join(" "));
+        for host in (1..=args.hosts).map(|number| format!("a{number}")) {
+            ensure!(lab.hosts.run(&host, &script) == content, "{host} has other files after `{line}`");
+        }
+    }
+    Ok(times)
+}
+
+impl Args {
+    fn title(&self) -> String {
+        let Self { hosts, files, runs } = self;
+        format!("{files} files and {} accounts on {hosts} hosts; medians of {runs} runs.\n\n", ACCOUNTS.len())
+    }
+
+    /// Writes the job for each tool, and returns the content of all files.
+    fn write_job(&self, lab: &Lab, first: &str) -> String {
+        let (mut files, mut tasks, mut all) = (Map::new(), Vec::new(), String::new());
+        let mut deploy = vec!["from io import StringIO\nfrom pyinfra.operations import files, server".to_owned()];
+        for number in 0..self.files {
+            let path = format!("/etc/bench-{number:03}");
+            let text = format!("setting {number} is {}\n", if number == 0 { first } else { "fixed" });
+            tasks.push(json!({ "copy": { "dest": path, "content": text } }));
+            deploy.push(format!("files.put(src=StringIO({text:?}), dest={path:?}, create_remote_dir=False)"));
+            all += &text;
+            files.insert(path, Value::from(text));
+        }
+        tasks.extend(ACCOUNTS.map(|name| json!({ "user": { "name": name } })));
+        deploy.extend(ACCOUNTS.map(|name| format!("server.user(user={name:?}, create_home=True)")));
+
+        let group = json!({
+            "hosts": [format!("a[1-{}]", self.hosts)],
+            "files": files,
+            "cloud_init": { "users": ACCOUNTS.map(|name| json!({ "name": name })) },
+            "health": { "command": "test -s /etc/bench-000" },
+        });
+        let ssh = json!({ "config": lab.hosts.config() });
+        let cluster = json!({ "cluster": "lab", "edition": 2027, "ssh": ssh, "groups": { "all-hosts": group } });
+        lab.sandbox.write("cluster.yaml", &cluster.to_string());
+        lab.sandbox.write("site.yml", &json!([{ "hosts": "all", "gather_facts": false, "tasks": tasks }]).to_string());
+        lab.sandbox.write("deploy.py", &deploy.join("\n"));
+        all
+    }
+}

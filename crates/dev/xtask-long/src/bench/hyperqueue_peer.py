@@ -1,0 +1,37 @@
+"""HyperQueue as a peer. Takes the numbers of programs and runs; prints the median seconds for all and for one."""
+
+import json
+import os
+import statistics
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from hyperqueue import Client, Job, LocalCluster
+from hyperqueue.cluster import WorkerConfig
+
+
+def measure(client: Client, pipe: Path, count: int) -> float:
+    """`wait_for_jobs` asks only once a second, so the last task opens a pipe."""
+    job = Job()
+    tasks = [job.program(["/bin/true"], stdout=None, stderr=None) for _ in range(count - 1)]
+    job.program(["/bin/true"], stdout=str(pipe), stderr=None, deps=tasks)
+    start = time.monotonic()
+    client.submit(job)
+    pipe.read_bytes()
+    return time.monotonic() - start
+
+
+def main(count: int, runs: int) -> None:
+    with tempfile.TemporaryDirectory() as folder, LocalCluster(folder) as cluster:
+        # A worker starts its programs from one thread.
+        for _ in range(2):
+            cluster.start_worker(WorkerConfig(cores=1))
+        client, pipe = cluster.client(), Path(folder, "pipe")
+        os.mkfifo(pipe)
+        one = statistics.median(measure(client, pipe, 1) for _ in range(100))
+        print(json.dumps([statistics.median(measure(client, pipe, count) for _ in range(runs)), one]))
+
+
+main(int(sys.argv[1]), int(sys.argv[2]))
