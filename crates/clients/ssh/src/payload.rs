@@ -1,7 +1,7 @@
 //! Sends files to hosts: hashes and compresses each file once for all hosts.
 
 use std::fs::File;
-use std::io::Seek as _;
+use std::io::{Seek as _, SeekFrom};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
@@ -154,22 +154,26 @@ impl Transfer<'_> {
         if !self.has_gzip || self.payload.size <= TRIAL_BYTES {
             return self.feed(plain, "cat").await;
         }
-
-        let mut progress = plain.try_clone();
-        let if_slow = async {
-            if !self.payload.packed.initialized() {
-                tokio::time::sleep(TRIAL).await;
-                progress.as_mut().ok()?.stream_position().ok().filter(|sent| *sent < TRIAL_BYTES)?;
+        if !self.payload.packed.initialized() {
+            let (mut position, mut upload) = (plain.try_clone(), Box::pin(self.feed(plain, "cat")));
+            if let Ok(result) = tokio::time::timeout(TRIAL, &mut upload).await {
+                return result;
             }
-            self.payload.packed().await
-        };
-        let packed = tokio::select! {
-            biased;
-            // The host removes an incomplete copy, and a cancelled compression can be repeated.
-            Some(packed) = if_slow => packed,
-            result = Box::pin(self.feed(plain, "cat")) => return result,
-        };
-        self.feed(self.open(&packed)?, "gzip -dc").await
+            // At the end of its input, the host removes the incomplete copy. It may allow no other session until then.
+            let is_cut = position.as_mut().is_ok_and(|file| {
+                file.stream_position().is_ok_and(|sent| sent < TRIAL_BYTES) && file.seek(SeekFrom::End(0)).is_ok()
+            });
+            if !is_cut {
+                return upload.await;
+            }
+            if tokio::join!(upload, self.payload.packed()).0.is_ok() {
+                return Ok(());
+            }
+        }
+        match self.payload.packed().await {
+            Some(packed) => self.feed(self.open(&packed)?, "gzip -dc").await,
+            None => self.feed(self.open(&self.payload.path)?, "cat").await,
+        }
     }
 
     fn open(&self, path: &Path) -> Result<File, SshError> {

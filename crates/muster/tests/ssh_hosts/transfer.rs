@@ -44,10 +44,10 @@ fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
 #[test]
 fn a_slow_upload_begins_again_with_compression() {
     let lab = Lab::on(SshHosts::new(1, 0));
-    let stall =
-        "case $(readlink /proc/$$/fd/1) in */muster.new.*) until [ -e /srv/packed ]; do sleep 0.1; done ;; esac";
+    let stall = "case $(readlink /proc/$$/fd/1) in */muster.new.*) sleep 8 ;; esac";
     lab.replace_program("a1", "cat", &format!("{stall}; exec /bin/cat \"$@\""));
     lab.replace_program("a1", "gzip", "touch /srv/packed; exec /bin/gzip \"$@\"");
+    lab.hosts.run("a1", "echo MaxSessions 2 >>/etc/ssh/sshd_config");
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
     assert_eq!(lab.hosts.run("a1", "test -e /srv/packed && ls /usr/local/lib/muster"), "muster\nsupervise\n");
