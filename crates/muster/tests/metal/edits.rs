@@ -150,6 +150,11 @@ fn two_clusters_share_a_card_but_no_subnet_and_no_machine() {
         format!("{} {} {}", offer.yiaddr(), offer.siaddr(), pxe::boot_file(&offer))
     };
     assert_eq!([offer(1), offer(2)], ["10.93.1.1 10.93.0.1 shimx64.efi", "10.97.1.2 10.97.0.1 shimx64.efi"]);
+    sandbox.write("cluster.yaml", &file().replace(&entry(1), &format!("{}, {}", entry(1), entry(2))));
+    assert_prints(&sandbox.muster(&["plan"]).exits(1), "clusters boots 52:54:00:93:01:02");
+    let discovery = sandbox.muster(&["metal", "discover", "--interface", "boot0", "--hardware", "--yes"]);
+    assert_prints(&discovery.exits(1), "would also boot");
+
     sandbox.muster(&["down", "rack", "--yes"]).success();
     assert!(offer(2).starts_with("10.97.1.2"));
 }

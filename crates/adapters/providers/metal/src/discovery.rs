@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::boot::config::first_stage;
 use crate::boot::link::Server;
 use crate::boot::services;
-use crate::boot::temporary::TemporaryService;
+use crate::boot::temporary::{TemporaryService, address_of, running_on};
 use crate::hardware::Hardware;
 use crate::images::Images;
 use crate::messages::{DISCOVER, Facts, HTTP_PORT};
@@ -68,6 +68,13 @@ impl Discovery {
             if request.proxy { Addressing::Proxy } else { Addressing::Own { subnet, gateway: None, dns: Vec::new() } };
         let mut config =
             BootConfig { discovery: muster_netboot::Discovery::List, ..BootConfig::new(choice, addressing, HTTP_PORT) };
+        let running = running_on(&request.interface, request.runtime_dir).await;
+        // Only the service at this address can keep its own machines out of the discovery.
+        let other = running.iter().filter_map(|(_, status)| address_of(status)).find(|address| *address != own);
+        if let Some(address) = other.filter(|_| request.hardware.is_some()) {
+            let message = format!("it would also boot the machines of your cluster whose service is at {address}");
+            return Err(ProviderError::permanent("discover", message).hint("leave out `--hardware`"));
+        }
         let service = TemporaryService::start(&config, request.runtime_dir).await.map_err(failed)?;
         if let Some((program, images, arguments)) = &request.hardware {
             let path = muster_provider::program_for(program, "x86_64")

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use muster_netboot::{BootError, BootStatus, InterfaceChoice, ServerKind, SiteServer, site_setting};
+use muster_netboot::{BootError, InterfaceChoice, ServerKind, SiteServer, site_setting};
 use muster_provider::{BootChange, BootChangeKind, BootPlan, ProviderError};
 use muster_types::{Mac, fold_names};
 
@@ -30,6 +30,9 @@ pub(super) async fn plan_service(
     let lacking: Vec<&Listed<'_>> = machines.iter().copied().filter(|listed| !is_served(listed)).collect();
     if lacking.is_empty() {
         return Ok(());
+    }
+    if status.is_some() || group.is_some() {
+        check_neighbours(metal, None, &lacking).await?;
     }
     let head = || all.iter().find(|head| head.is_in(group))?.address();
     let address = match (&status, group) {
@@ -77,11 +80,7 @@ async fn check_own_link(metal: &Metal, machines: &[&Listed<'_>]) -> Result<Ipv4A
     })?;
     let interface = muster_netboot::interface(&InterfaceChoice::Name(name)).map_err(failed)?;
     let address = interface.address_in(metal.settings.subnet.filter(|_| !metal.settings.proxy)).map_err(failed)?;
-    for (socket, other) in temporary::running_on(&interface.name, &metal.runtime_dir).await {
-        if socket != metal.own_service.socket {
-            check_neighbour(&other, (&interface.name, address), machines)?;
-        }
-    }
+    check_neighbours(metal, Some(address), machines).await?;
     if !metal.settings.proxy {
         let macs: Vec<Mac> = machines.iter().map(|listed| listed.definition.mac).collect();
         let others = muster_netboot::probe(&interface, &macs).await.map_err(failed)?;
@@ -93,17 +92,21 @@ async fn check_own_link(metal: &Metal, machines: &[&Listed<'_>]) -> Result<Ipv4A
 }
 
 /// Clusters share an interface, but neither machines nor a subnet, in which both would give the same addresses.
-fn check_neighbour(
-    other: &BootStatus,
-    (interface, address): (&str, Ipv4Addr),
+/// `address`: where a new service would run.
+async fn check_neighbours(
+    metal: &Metal,
+    address: Option<Ipv4Addr>,
     machines: &[&Listed<'_>],
 ) -> Result<(), ProviderError> {
-    if let Some(mac) = machines.iter().map(|listed| listed.definition.mac).find(|mac| other.machines.contains_key(mac))
-    {
+    let interface = metal.settings.interface.as_deref().unwrap_or_default();
+    let mut others = temporary::running_on(interface, &metal.runtime_dir).await;
+    others.retain(|(socket, _)| *socket != metal.own_service.socket);
+    let is_taken = |mac: &Mac| others.iter().any(|(_, other)| other.machines.contains_key(mac));
+    if let Some(mac) = machines.iter().map(|listed| listed.definition.mac).find(is_taken) {
         let message = format!("another of your clusters boots {mac}");
         return Err(refused(message, "correct `mac`, or remove the machine from that cluster"));
     }
-    if temporary::address_of(other) == Some(address) {
+    if let Some(address) = address.filter(|_| others.iter().any(|(_, other)| temporary::address_of(other) == address)) {
         let message = format!("another of your clusters has its boot service at {address}");
         let hint = format!(
             "give this cluster its own `subnet`, and this machine an address there: `ip address add ADDRESS/PREFIX dev {interface}`; \
