@@ -80,6 +80,10 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
 
     sandbox.write("ping.yml", "[{ hosts: all, gather_facts: false, tasks: [ping: ] }]");
     assert_says(&run("muster play bare-1 ping.yml").exits(2), "lab:bare-1 lacks python3");
+    assert_says(
+        &run(". ./mitogen; muster play bare-1 ping.yml -- -e ansible_python_interpreter=python3"),
+        "lacks this Python",
+    );
     run("muster play core-1 ping.yml -- --limit all").exits(64);
     run("muster play core-1 ping.yml -- -vl all").exits(64);
     assert_says(&run("muster flock play @@db:!core-01 ping").success(), "ok: [core-2]");

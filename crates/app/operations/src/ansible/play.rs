@@ -20,7 +20,11 @@ use super::inventory::{Connection, Inventory, SSH_PORT};
 use super::project::{Project, missing_ansible};
 
 /// The collection `muster.agent`. Ansible finds it on Python's path, so the user's own paths for plugins stay as they are.
-const PLUGINS: [(&str, &str); 5] = [
+const PLUGINS: [(&str, &str); 6] = [
+    (
+        "ansible_collections/muster/agent/galaxy.yml",
+        concat!("namespace: muster\nname: agent\nversion: ", env!("CARGO_PKG_VERSION")),
+    ),
     ("ansible_collections/muster/agent/plugins/callback/hosts.py", include_str!("hosts.py")),
     ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("plugin.py")),
     ("muster_connection.py", include_str!("connection.py")),

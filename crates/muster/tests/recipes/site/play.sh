@@ -37,6 +37,7 @@ cat > site.yml <<'END'
     - { shell: "id -un; pwd; stat -c %U copy/*/index; rm -r copy", register: plain }
     - { command: id -un, become: true, register: raised }
     - { shell: "hostname; id -un", delegate_to: n-1, register: delegated }
+    - { command: "true", loop: [1, 2] }
     - debug:
         msg: >-
           got {{ inventory_hostname }} {{ role }} {{ groups.db }} {{ groups.all }} {{ inventory_dir | basename }} {{ plain.stdout_lines }}
