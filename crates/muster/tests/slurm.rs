@@ -158,6 +158,7 @@ groups:
         restarts_while_a_job_starts(&sandbox);
         grows(&sandbox);
         shrinks(&sandbox);
+        ends_the_access_of_a_user(&sandbox);
         loses_a_user(&sandbox);
         sandbox.muster(&["down", "--yes"]).success();
         Traces::assert_same(&before, &sandbox.traces());
@@ -334,5 +335,16 @@ groups:
         assert!(record.lines().count() >= 21, "{record}");
         let names = exec(sandbox, "head-1", &["srun", "-N", "2", "hostname"]).success().stdout;
         assert_eq!(lines(&names), ["compute-1", "compute-2"]);
+    }
+
+    fn ends_the_access_of_a_user(sandbox: &Sandbox) {
+        let submit = || as_user(sandbox, "head-1", "student", "sbatch --hold --wrap true");
+        submit().success();
+        let ended = sandbox.muster(&["access", "end", "student", "--yes", "--json"]).success();
+        assert!(ended.stdout.contains("1 in Slurm, which still start"), "{ended}");
+        wait_for("the refusal", PATIENCE, || submit().stderr.contains("AssocGrpSubmitJobsLimit").then_some(()));
+        sandbox.muster(&["access", "allow", "student"]).success();
+        wait_for("a new job", PATIENCE, || (submit().code == 0).then_some(()));
+        exec(sandbox, "head-1", &["scancel", "--user", "student"]).success();
     }
 }

@@ -32,6 +32,9 @@ mv $warning.new $warning
 cat $members /etc/slurm/accounts > $wanted
 
 grep -v '^#' /etc/slurm/limits | awk 'NF && $3 != "members"' > $in_force.new
+# `muster access end` lets an account expire on day 3. Its remaining processes must not submit further jobs.
+awk 'NR == FNR { if ($8 == 3) ended[$1]; next } $1 in ended { print $2, $1, "GrpSubmitJobs", 0 }' \
+  FS=: /etc/shadow FS=' ' $wanted >> $in_force.new
 # The accounting knows of GPUs only after the controller's first start.
 if grep -q gres/gpu $in_force.new; then
   known=$(sacctmgr -nP show tres format=name)

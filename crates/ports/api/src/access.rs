@@ -45,6 +45,9 @@ pub struct FoundAccess {
     pub sessions: Vec<Session>,
     /// The number of the account's processes.
     pub processes: usize,
+    /// The ids of its waiting and running jobs, if the node is a controller of Slurm.
+    #[serde(default)]
+    pub jobs: Vec<String>,
     /// What could not be examined.
     pub problems: Vec<String>,
 }

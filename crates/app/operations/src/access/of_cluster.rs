@@ -130,6 +130,13 @@ impl ClusterAccess {
                     remaining.push(item("session", account, &format!("{unknown}, and `--all-sessions` closes it")));
                 }
             }
+            if !found.jobs.is_empty() {
+                let detail = format!(
+                    "{} in Slurm, which still start and run; `scancel --user {name}` ends them",
+                    found.jobs.len()
+                );
+                remaining.push(item("jobs", name, &detail));
+            }
             if found.processes > 0 {
                 remaining.push(item(
                     "processes",

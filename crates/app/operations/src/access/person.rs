@@ -220,7 +220,7 @@ pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Fail
         }
         let Some(ending) = endings::read(&context.pki(&cluster.name))?.0.remove(&person) else { continue };
         record(&cluster.name, &ending.credentials, true, context)?;
-        let detail = "open again; `muster up` gives it what the file says";
+        let detail = "open again; `muster up` gives it what the file says, and its other keys are in /var/backups/muster/removed-keys";
         report.items.push(AccessItem::new("account", &person, detail).of(&cluster.name));
         let sending = async {
             let opened = context.open(Some(cluster.name.as_str())).await?;

@@ -29,7 +29,7 @@ pub struct AccessReport {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct AccessItem {
-    /// `operator`, `certificate`, `profile`, `invitation`, `account`, `key`, `login`, `session`, `processes`, `line`, `ca` or `secret`.
+    /// `operator`, `certificate`, `profile`, `invitation`, `account`, `key`, `login`, `session`, `processes`, `jobs`, `line`, `ca` or `secret`.
     pub kind: &'static str,
     pub name: String,
     /// Null for what belongs to no cluster.

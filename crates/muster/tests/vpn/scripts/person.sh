@@ -69,8 +69,10 @@ refused . log_in alice alice hub2
     expect 401 status_with "$token"
     expect 200 status_with "$others"
 )
-muster access end alice --yes --json
+refused 'ca rotate' muster access end alice --yes
+muster access end alice --yes --json --except lab
 
+at hub1 'grep -A 1 /root/.ssh /var/backups/muster/removed-keys' | grep -F "$(cut -d ' ' -f 2 alice.pub)"
 muster access allow alice --json
 muster up --yes
 log_in alice alice hub1

@@ -86,6 +86,11 @@ impl Shared {
             found.account = state.map_err(|error| found.problems.push(error.one_line())).unwrap_or_default();
             found.processes =
                 machine.directory().user(account).ok().flatten().map_or(0, |it| processes.count_of(it.uid));
+            if found.account.is_some() && machine.is_live() {
+                found.jobs = jobs_of(account)
+                    .map_err(|error| found.problems.push(format!("Slurm does not list the jobs: {error}")))
+                    .unwrap_or_default();
+            }
         }
         let keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
         (found.keys_of_others, found.keys) =
@@ -125,6 +130,18 @@ impl Shared {
         stored.state.problems = problems;
         self.store_ended(&stored).map(|()| stored.state)
     }
+}
+
+/// A waiting job has no process yet, but will run as the account.
+fn jobs_of(account: &str) -> io::Result<Vec<String>> {
+    let script = r#"command -v squeue >/dev/null && pidof -q slurmctld || exit 0
+        timeout 5 squeue --noheader --all --user="$0" --format=%F"#;
+    let output = std::process::Command::new("/bin/sh").args(["-c", script, account]).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(output.status.to_string()));
+    }
+    let ids: BTreeSet<String> = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+    Ok(ids.into_iter().collect())
 }
 
 fn close_sessions(Stored { state, barred, .. }: &Stored, chosen: &[i32]) {

@@ -1,6 +1,7 @@
 //! Finds and ends the accounts and keys of people, also those that no document has given. All functions may block.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use muster_api::OwnerLogin;
@@ -14,6 +15,7 @@ use crate::resources::sshd_settings;
 
 /// The day of expiry of such an account. Other days mean other things; see `REMOVED_DAY`.
 const ENDED_DAY: &str = "3";
+const REMOVED_KEYS: &str = "/var/backups/muster/removed-keys";
 const KEY_FILES: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys2"];
 
 pub(in crate::apply) fn account_state(machine: &Machine, name: &str) -> Result<Option<AccountState>, StepError> {
@@ -180,6 +182,10 @@ pub(in crate::apply) fn remove_rights(
     problems: &mut Vec<String>,
 ) {
     let barred = machine.barred.lock().clone();
+    if let Err(error) = save_keys(machine, &barred, users) {
+        // Access ends also on a full disk.
+        tracing::warn!(%error, "cannot save the keys that are removed");
+    }
     let mut results: Vec<Result<(), StepError>> = Vec::new();
     for step in steps {
         if let StepKind::File(file) = &step.kind
@@ -200,6 +206,27 @@ pub(in crate::apply) fn remove_rights(
         }));
     }
     problems.extend(results.into_iter().filter_map(Result::err).map(|error| error.one_line()));
+}
+
+/// No file of the cluster may have these lines, and the ending may be a mistake.
+fn save_keys(machine: &Machine, barred: &Barred, users: &BTreeSet<String>) -> std::io::Result<()> {
+    let mut lines = Vec::new();
+    for (account, path) in key_files(machine, users, &mut Vec::new()) {
+        let note = |bytes: &[u8]| {
+            let text = String::from_utf8_lossy(bytes);
+            let removed = text.lines().filter(|line| barred.has_key_of(line));
+            lines.extend(removed.map(|line| format!("# {}\n{line}\n", path.display())));
+            None
+        };
+        // The removal reports files that cannot be read.
+        users::edit_keys(machine, &account, &path, note).ok();
+    }
+    if lines.is_empty() {
+        return Ok(());
+    }
+    let path = machine.inside(REMOVED_KEYS);
+    path.parent().map(muster_stdx::create_private_dir).transpose()?;
+    muster_stdx::append_private(&path)?.write_all(lines.concat().as_bytes())
 }
 
 /// Keeps the lines that others have added to a file of the configuration.
