@@ -156,5 +156,5 @@ fn combined_writes_keep_their_order_and_their_values() {
     let rows = connection.query("SELECT word, secret FROM sample ORDER BY id", &[]).unwrap();
     let found: Vec<[Option<String>; 2]> =
         rows.iter().map(|row| [0, 1].map(|column| row.get(column).unwrap())).collect();
-    assert_eq!(found, Vec::from_iter((0..31).map(|id| [value(id + 31), value(id + 41)])));
+    assert_eq!(found, (0..31).map(|id| [value(id + 31), value(id + 41)]).collect::<Vec<_>>());
 }

@@ -23,7 +23,7 @@ pub(super) struct Args {
 
 const LIMIT: Duration = Duration::from_mins(30);
 const METHOD: &str = "Method: two servers of MinIO on this machine, with their data in memory; both programs verify checksums; rclone runs \
-    with its defaults, and tuned with `--transfers 32`; medians of alternating runs. Nodes are sandbox nodes whose links are limited in both directions \
+    with its defaults, and tuned with `--transfers 32 --s3-chunk-size 16M` (larger chunks and more streams gain nothing); medians of alternating runs. Nodes are sandbox nodes whose links are limited in both directions \
     (`tc tbf`); rsync reaches one after the other through `muster exec`.\n\nAims: 1.3 times the rate of tuned \
     rclone, twice its rate for small files, 4 times as fast as rsync.";
 
@@ -85,7 +85,8 @@ fn between_servers(args: &Args, program: &Path) -> Result<String> {
         measure(&sandbox, &format!("{rclone} copy {name} from:{name} && {rclone} mkdir to:{name} && rm -r {name}"))?;
         let ours = format!("muster copy {} {}", from.s3_url(name), to.s3_url(name));
         let theirs = format!("{rclone} copy from:{name} to:{name}");
-        let (lines, mut results) = ([ours, format!("{theirs} --transfers 32"), theirs], [const { Vec::new() }; 3]);
+        let (lines, mut results) =
+            ([ours, format!("{theirs} --transfers 32 --s3-chunk-size 16M"), theirs], [const { Vec::new() }; 3]);
         for _ in 0..args.runs {
             for (line, results) in lines.iter().zip(&mut results) {
                 results.push(measure(&sandbox, line)?);

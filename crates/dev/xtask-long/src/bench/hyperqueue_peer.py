@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import statistics
 import sys
 import tempfile
@@ -17,6 +18,7 @@ def measure(client: Client, pipe: Path, count: int) -> float:
     job = Job()
     tasks = [job.program(["/bin/true"], stdout=None, stderr=None) for _ in range(count - 1)]
     job.program(["/bin/true"], stdout=str(pipe), stderr=None, deps=tasks)
+    signal.alarm(300)
     start = time.monotonic()
     client.submit(job)
     pipe.read_bytes()

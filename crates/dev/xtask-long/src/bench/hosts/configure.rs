@@ -35,14 +35,14 @@ const STEPS: [(&str, &str); 3] = [("first run", "old"), ("after one edit", "new"
 const UP: &str = "$MUSTER up";
 const PYINFRA: &str =
     "$PYTHON -m pyinfra -y --parallel $N --data ssh_config_file=$CONFIG $(seq -s , -f a%g $N) deploy.py";
-const MITOGEN: &str = "ansible-playbook -i $(seq -s , -f n%g $N) site.yml";
+const MITOGEN: &str = "ansible-playbook -e mitogen_ssh_compression=false -i $(seq -s , -f n%g $N) site.yml";
 const PLAY: &str = "$MUSTER play '*' site.yml";
 const PLAIN_PLAY: &str = "ANSIBLE_STRATEGY=linear $MUSTER play '*' site.yml";
 
 const METHOD: &str = "Method: each run of a tool gets new hosts with a real sshd, which share this machine's processors. The tools take \
     turns, and the files and accounts are read back after each step. The first `up` also sends the program, and starts and enrols the \
     agents. Its edit is a rollout with a health check; the peers change all hosts at once, and check nothing. pyinfra 3.10 skips its \
-    search for changes (`-y`). Ansible 2.18 has Mitogen 0.3.54 and a fork for each host, and neither gathers facts nor searches for \
+    search for changes (`-y`). Ansible 2.18 has Mitogen 0.3.54 without compression and a fork for each host, and neither gathers facts nor searches for \
     Python.\n\nAims: 3, 40 and 100 times as fast as the faster peer.";
 const PLAY_METHOD: &str = "Method: the first run of the playbook of [configure](#configure), with the same Ansible and settings. The \
     agents run already. Without Mitogen, it is measured once.\n\nAim: as fast as Ansible with Mitogen.";
