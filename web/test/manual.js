@@ -12,7 +12,7 @@ const FIRST_RESULTS = {
   LDAP: "/guides/slurm-production/",
   NTP: "/guides/baseline/",
   GPU: "/guides/slurm-production/",
-  rollback: "/concepts/versions/",
+  rollback: "/guides/changes/",
 };
 
 const server = createServer(async (request, response) => {
