@@ -10,7 +10,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
-ABOVE_DOCS = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+ABOVE_DOCS = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
 DECISIONS = "decisions/README.md"
 LINK = re.compile(r"\[([^][]+)\]\(([^):#\s]+)(#[^)]*)?\)")
 # A line that opens a block, with its language and the words that tell tests how to run it.

@@ -2,6 +2,7 @@
 
 mod bom;
 mod package;
+mod signature;
 mod tree;
 mod wheel;
 
@@ -11,6 +12,9 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::package::Package;
+pub use crate::signature::sign;
+
+const CHECKSUMS: &str = "SHA256SUMS";
 
 /// A processor architecture with its names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +81,8 @@ impl Release<'_> {
         let bom = folder.join(format!("muster-{}.spdx.json", self.version));
         fs_err::write(&bom, bom::of(self)?)?;
         files.push(bom);
-        let sums = folder.join("SHA256SUMS");
+        let sums = folder.join(CHECKSUMS);
+        signature::remove(folder)?;
         fs_err::write(&sums, checksums(folder, self.version)?)?;
         files.push(sums);
         Ok(files)

@@ -21,6 +21,9 @@ pub(crate) struct Args {
     /// Output folder
     #[arg(long, value_name = "FOLDER", default_value = "target/dist")]
     out: PathBuf,
+    /// Sign the checksums with this key of gpg: its fingerprint, or a part of its name
+    #[arg(long, value_name = "KEY")]
+    sign: Option<String>,
 }
 
 pub(crate) fn run(args: Args) -> Result<()> {
@@ -28,6 +31,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         say("will install with apt: rpm");
         setup::install(&["rpm"])?;
     }
+    let gaps = gaps(args.sign.is_some())?;
     let own = Architecture::own()?;
     let architecture = args.target.unwrap_or(own);
     let program = match args.program {
@@ -48,11 +52,32 @@ pub(crate) fn run(args: Args) -> Result<()> {
         time,
         compressor: "xz",
     };
-    for path in release.write(&root.join(args.out))? {
+    let folder = root.join(args.out);
+    let mut files = release.write(&folder)?;
+    files.extend(args.sign.map(|key| muster_dist::sign(&folder, &key)).transpose()?);
+    for path in files {
         let size = fs_err::metadata(&path)?.len();
         say(&format!("{:>9} KiB  {}", size.div_ceil(1024), path.display()));
     }
+    for gap in gaps {
+        say(&format!("warning: {gap}"));
+    }
     Ok(())
+}
+
+/// What is not verified about the release.
+fn gaps(is_signed: bool) -> Result<Vec<String>> {
+    let mut gaps: Vec<String> = xtask::soaks::stale::list()?.iter().map(|line| format!("soak {line}")).collect();
+    if !xtask::lint::advisories()? {
+        gaps.push("advisories are NOT checked: their database cannot be downloaded".to_owned());
+    }
+    if crate::stamp::commit()?.ends_with('+') {
+        gaps.push("the checkout has uncommitted changes".to_owned());
+    }
+    if !is_signed {
+        gaps.push("the files are not signed; add `--sign KEY`".to_owned());
+    }
+    Ok(gaps)
 }
 
 /// Builds with Debian's cross compiler, which also compiles the libraries that are written in C.

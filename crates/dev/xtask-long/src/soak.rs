@@ -54,7 +54,10 @@ type RunPart = dyn Fn(&mut Vec<String>) -> Result<Outcome> + Send + Sync;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     if args.stale {
-        return soaks::stale::list();
+        for line in soaks::stale::list()? {
+            say(&line);
+        }
+        return Ok(());
     }
 
     let soak = args.name.as_deref().and_then(soaks::find).context("clap knows the names")?;

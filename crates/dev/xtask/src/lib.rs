@@ -5,7 +5,7 @@
 
 mod generate;
 mod layers;
-mod lint;
+pub mod lint;
 pub mod out;
 pub mod page;
 pub mod setup;

@@ -45,15 +45,23 @@ pub(crate) fn python() -> Result<()> {
 
 pub(crate) fn dependencies() -> Result<()> {
     run(DENY.command(&["--locked", "--workspace", "check", "licenses", "sources", "bans"]))?;
+    if !advisories()? {
+        say("advisories NOT checked: their database cannot be downloaded");
+    }
+    Ok(())
+}
+
+/// Fails if a dependency has an advisory. Returns false if their database cannot be downloaded.
+pub fn advisories() -> Result<bool> {
+    crate::setup::for_advisories()?;
     let fetch = DENY.command(&["fetch", "db"]);
     let mut limited = command("timeout", &["60"]);
     limited.arg(fetch.get_program()).args(fetch.get_args());
     let is_offline = std::env::var("CARGO_NET_OFFLINE").is_ok_and(|value| value == "true");
     if is_offline || !limited.output()?.status.success() {
-        say("advisories NOT checked: their database cannot be downloaded");
-        return Ok(());
+        return Ok(false);
     }
-    run(DENY.command(&["--locked", "--workspace", "check", "advisories"]))
+    run(DENY.command(&["--locked", "--workspace", "check", "advisories"])).map(|()| true)
 }
 
 /// Files with this extension, or without any and with one of these interpreters, apart from the exceptions.

@@ -63,6 +63,10 @@ pub(crate) fn for_lints() -> Result<()> {
     install_all(missing.flatten().collect())
 }
 
+pub(crate) fn for_advisories() -> Result<()> {
+    install_all(DENY.missing().into_iter().collect())
+}
+
 pub(crate) fn mkdocs() -> Result<tools::PythonTools> {
     install_all(tools::MKDOCS.missing().into_iter().collect()).map(|()| tools::MKDOCS)
 }

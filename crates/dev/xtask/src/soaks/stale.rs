@@ -7,21 +7,21 @@ use anyhow::Result;
 
 use super::SOAKS;
 use super::record::Record;
-use crate::out::say;
 use crate::shell::{command, read};
 use crate::workspace;
 
 const SOURCES_OF_ALL: &[&str] = &["Cargo.lock", "crates/base", "crates/ports", "crates/dev/testkit"];
 
-/// Prints each such soak with the reason.
-pub fn list() -> Result<()> {
+/// A line for each such soak, with the reason.
+pub fn list() -> Result<Vec<String>> {
+    let mut lines = Vec::new();
     for soak in SOAKS {
         let sources = [SOURCES_OF_ALL, &soak.sources.concat()].concat();
         if let Some(reason) = reason(&workspace::root(), &Record::read(soak.name)?, &sources)? {
-            say(&format!("{:<16} {reason}", soak.name));
+            lines.push(format!("{:<16} {reason}", soak.name));
         }
     }
-    Ok(())
+    Ok(lines)
 }
 
 fn reason(root: &Path, record: &Record, sources: &[&str]) -> Result<Option<String>> {
