@@ -129,7 +129,10 @@ impl Logins {
     }
 
     pub(crate) async fn log_in_anew(&self, target: &Target) -> std::io::Result<()> {
-        self.configured(target).await?.log_in_anew(target).await.map_err(std::io::Error::other)
+        // A file of its own, since `ssh` would read the sections of all machines for each of them.
+        let (client, folder) = self.new_client()?;
+        self.write_config(&folder, target, false)?;
+        client.log_in_anew(target).await.map_err(std::io::Error::other)
     }
 
     fn store_host_key(&self, target: &Target) -> std::io::Result<()> {
@@ -153,14 +156,20 @@ impl Logins {
         Ok(())
     }
 
+    fn new_client(&self) -> std::io::Result<(Client, TempDir)> {
+        create_private_dir(&self.runtime_dir)?;
+        let folder = tempfile::Builder::new().prefix("ssh-").tempdir_in(&self.runtime_dir)?;
+        let settings = Settings { config: Some(folder.path().join("config")), ..Settings::new(&self.runtime_dir) };
+        Ok((Client::new(settings)?, folder))
+    }
+
     async fn configured(&self, target: &Target) -> std::io::Result<&Client> {
-        let create = async || {
-            create_private_dir(&self.runtime_dir)?;
-            let folder = tempfile::Builder::new().prefix("ssh-").tempdir_in(&self.runtime_dir)?;
-            let settings = Settings { config: Some(folder.path().join("config")), ..Settings::new(&self.runtime_dir) };
-            Ok::<_, std::io::Error>((Client::new(settings)?, folder))
-        };
-        let (client, folder) = self.client.get_or_try_init(create).await?;
+        let (client, folder) = self.client.get_or_try_init(async || self.new_client()).await?;
+        self.write_config(folder, target, true).map(|()| client)
+    }
+
+    /// `is_shared`: whether log-ins to other machines use the same file.
+    fn write_config(&self, folder: &TempDir, target: &Target, is_shared: bool) -> std::io::Result<()> {
         let own = self.user_config.as_ref().map(std::path::absolute).transpose()?;
         let own = own.map(|path| format!("Include \"{}\"\n", path.display())).unwrap_or_default();
         let hosts = self.hosts.lock();
@@ -172,7 +181,8 @@ impl Logins {
             write_whole(&key_file, &key.content, 0o600)?;
         }
         let host = hosts.get(&target.host);
-        for host in host.into_iter().chain(host.and_then(|host| hosts.get(host.jump.as_ref()?))) {
+        let way: Vec<&Host> = host.into_iter().chain(host.and_then(|host| hosts.get(host.jump.as_ref()?))).collect();
+        for host in &way {
             self.restore_host_key(&host.id)?;
         }
         // sshd allows six attempts. Most machines have the last of these, and those that were off an early one.
@@ -185,10 +195,10 @@ impl Logins {
             lines.push(format!("IdentityFile \"{}\"\n", file.display().to_string().replace('%', "%%")));
         }
         let lines = lines.concat();
-        let sections: String = hosts.values().flat_map(|host| [host.section.as_str(), &lines]).collect();
+        let listed = if is_shared { hosts.values().collect() } else { way };
+        let sections: String = listed.iter().flat_map(|host| [host.section.as_str(), &lines]).collect();
         let text = format!("{sections}Host *\n{own}Include /etc/ssh/ssh_config\n");
-        write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)?;
-        Ok(client)
+        write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)
     }
 }
 
