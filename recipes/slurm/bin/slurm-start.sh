@@ -8,11 +8,11 @@ production=''
 . /usr/local/lib/slurm/read.sh
 
 wait_for_conversion() {
-  seconds=0
+  tenths=0
   while [ "$(systemctl show --value --property=SubState slurmdbd)" = start-post ]; do
-    if [ $((seconds % 60)) = 5 ]; then echo "waiting for slurmdbd, which converts its database; see \`journalctl -u slurmdbd\`"; fi
-    seconds=$((seconds + 1))
-    sleep 1
+    if [ $((tenths % 600)) = 50 ]; then echo "waiting for slurmdbd, which converts its database; see \`journalctl -u slurmdbd\`"; fi
+    tenths=$((tenths + 1))
+    sleep 0.1
   done
 }
 
