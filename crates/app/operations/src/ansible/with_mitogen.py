@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import typing
 from typing import Any
 
 import ansible_mitogen.connection
@@ -22,7 +23,7 @@ class Connection(ansible_mitogen.connection.Connection):  # type: ignore[misc]
         """`synchronize` switches to a local connection, which Mitogen provides only after one that it knows."""
         super().on_action_run(*args, **kwargs)
         # Mitogen then looks up the action that is running.
-        self._action: Any = None
+        self._action = typing.cast(Any, None)
         self._get_task_vars()
         self._action._play_context.connection = "ssh"
 
