@@ -96,7 +96,7 @@ impl SshAccess {
     /// Logs in to a running machine, with root's rights.
     pub async fn root(&self, id: &MachineId) -> Result<Session> {
         let listing = &self.0.routes.listing;
-        listing.recent().await?;
+        listing.refresh_if_old().await?;
         let found = listing.known(id).ok_or_else(|| listing.missing("log in", id))?;
         self.0.root(&found).await.map_err(|error| self.0.failed(id, error))
     }

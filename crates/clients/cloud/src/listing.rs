@@ -116,15 +116,22 @@ impl Listing {
 
     /// The machines according to a call that begins after this one.
     pub async fn fresh(&self) -> Result<Vec<CloudMachine>> {
-        let wanted = self.state.borrow().begun + 1;
-        self.list_if(|state| state.finished < wanted).await?;
-        Ok(self.all())
+        self.refresh().await.map(|()| self.all())
     }
 
-    /// The machines according to a call of the last seconds.
-    pub async fn recent(&self) -> Result<Vec<CloudMachine>> {
-        self.list_if(|state| state.listed_at.is_none_or(|at| at.elapsed() > PAUSE_LONGEST)).await?;
-        Ok(self.all())
+    /// Waits for a call that begins after this one. Unlike `fresh` it copies no list, so it suits work on each machine.
+    pub async fn refresh(&self) -> Result<()> {
+        let wanted = self.state.borrow().begun + 1;
+        self.list_if(|state| state.finished < wanted).await
+    }
+
+    /// Lists the machines, unless a call of the last seconds has done so.
+    pub async fn refresh_if_old(&self) -> Result<()> {
+        self.list_if(|state| state.listed_at.is_none_or(|at| at.elapsed() > PAUSE_LONGEST)).await
+    }
+
+    pub fn find(&self, is_wanted: impl Fn(&CloudMachine) -> bool) -> Option<CloudMachine> {
+        self.state.borrow().machines.values().find(|found| is_wanted(found)).cloned()
     }
 
     /// The machines that are known without a call.
@@ -217,8 +224,11 @@ impl Listing {
     }
 
     pub(crate) async fn with_tags(&self, tags: &Tags) -> Result<Vec<Machine>> {
-        let machines = self.fresh().await?.into_iter().map(CloudMachine::into_listed);
-        Ok(machines.filter(|machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value))).collect())
+        self.refresh().await?;
+        let state = self.state.borrow();
+        let has_tags =
+            |found: &&CloudMachine| tags.iter().all(|(key, value)| found.machine.tags.get(key) == Some(value));
+        Ok(state.machines.values().filter(has_tags).cloned().map(CloudMachine::into_listed).collect())
     }
 
     async fn list_if(&self, is_needed: impl Fn(&State) -> bool + Send) -> Result<()> {

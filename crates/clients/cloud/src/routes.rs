@@ -124,7 +124,7 @@ impl Routes {
     async fn locate(&self, address: IpAddr) -> io::Result<(CloudMachine, Route)> {
         let find = || self.listing.at(address);
         if find().is_none() {
-            self.listing.fresh().await.map_err(unreachable)?;
+            self.listing.refresh().await.map_err(unreachable)?;
         }
         let located = find().and_then(|machine| self.to(&machine).map(|route| (machine, route)));
         located.ok_or_else(|| unreachable(format!("no running machine of this cluster has the address {address}")))
@@ -141,7 +141,7 @@ impl Routes {
         }
         let forwarded = async {
             // An outdated public address is silent, too.
-            self.listing.recent().await.ok();
+            self.listing.refresh_if_old().await.ok();
             let (machine, route) = self.locate(address.ip()).await?;
             let itself = self.logins.target(&machine.machine.id, route.address, route.through.as_deref());
             self.open(&Route { address: address.ip(), through: Some(itself.host) }, address.port()).await
@@ -164,20 +164,20 @@ impl Dialer for Routes {
         if self.listing.at(address).is_some() {
             return Ok(());
         }
-        self.listing.recent().await.map(drop).map_err(unreachable)
+        self.listing.refresh_if_old().await.map_err(unreachable)
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         let result = self.connect_once(address).await;
         if result.is_err() {
             // For the next attempt: another command may have started the machine, with a new public address.
-            self.listing.recent().await.ok();
+            self.listing.refresh_if_old().await.ok();
         }
         result
     }
 
     async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
-        self.listing.recent().await.map_err(unreachable)?;
+        self.listing.refresh_if_old().await.map_err(unreachable)?;
         let route = self.listing.known(machine).and_then(|found| self.to(&found));
         let route = route.ok_or_else(|| unreachable(format!("{machine} has no address")))?;
         self.logins.log_in_anew(&self.logins.target(machine, route.address, route.through.as_deref())).await

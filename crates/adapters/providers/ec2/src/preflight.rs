@@ -61,7 +61,7 @@ impl Ec2Provider {
         let origin = api.credentials.origin().unwrap_or_default();
         report.add(
             "credentials",
-            self.listing.recent().await.map(|_| format!("from {origin}{account}, region {}", api.region)),
+            self.listing.refresh_if_old().await.map(|()| format!("from {origin}{account}, region {}", api.region)),
         );
         // A cloud that ignores `DryRun` would create what is only asked about.
         let probe = api.call(&self.region.own("DescribeAddresses").with("DryRun", true)).await;

@@ -110,7 +110,7 @@ impl Provider for Ec2Provider {
         let exists = |found: &CloudMachine| {
             found.machine.token == request.token && found.machine.state != MachineState::Removing
         };
-        if let Some(found) = self.listing.all().into_iter().find(exists) {
+        if let Some(found) = self.listing.find(exists) {
             return Ok(found.machine);
         }
         let created = Box::pin(self.launch(request)).await?;

@@ -66,7 +66,7 @@ impl PluginProvider {
         let mut backoff = Backoff::from_millis(250, 10_000).until(until);
         loop {
             let is_last = Instant::now() >= until;
-            self.listing.fresh().await?;
+            self.listing.refresh().await?;
             let open = requests.open()?;
             names.retain(|name| open.contains(name));
             if names.is_empty() || is_last {
@@ -82,8 +82,10 @@ impl PluginProvider {
 
     /// The machine of a token, according to a new list.
     async fn existing(&self, token: &ClientToken) -> Result<Option<Machine>> {
-        let mut machines = self.listing.fresh().await?.into_iter().map(|found| found.machine);
-        Ok(machines.find(|machine| machine.token == *token && machine.state != MachineState::Removing))
+        self.listing.refresh().await?;
+        let found =
+            self.listing.find(|found| found.machine.token == *token && found.machine.state != MachineState::Removing);
+        Ok(found.map(|found| found.machine))
     }
 
     /// The caller holds the node's lock.
@@ -178,7 +180,7 @@ impl PluginProvider {
     /// The state of a machine for which an optional operation is about to be called.
     async fn state_for(&self, operation: &'static str, id: &MachineId) -> Result<MachineState> {
         self.settle(self.machines.requests.with_id(id)?).await?;
-        self.listing.fresh().await?;
+        self.listing.refresh().await?;
         Ok(self.listing.known(id).ok_or_else(|| self.listing.missing(operation, id))?.machine.state)
     }
 
@@ -233,7 +235,7 @@ impl Provider for PluginProvider {
     }
 
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>> {
-        self.listing.recent().await?;
+        self.listing.refresh_if_old().await?;
         let mut findings = vec![Finding::good("account", self.machines.account().unwrap_or_default())];
         for batch in wanted {
             findings.extend(self.check(batch).await.err().map(|error| {
@@ -273,7 +275,7 @@ impl Provider for PluginProvider {
     async fn destroy(&self, id: &MachineId) -> Result<()> {
         // The cloud may deny that a new machine exists, and so may another account.
         self.settle(self.machines.requests.with_id(id)?).await?;
-        self.listing.recent().await?;
+        self.listing.refresh_if_old().await?;
         self.order("destroy", id).await?;
         self.listing.until(id, |found| found.is_none()).await?;
         self.listing.removed(id);
