@@ -1,6 +1,7 @@
 """HyperQueue as a peer. Takes the numbers of programs and runs; prints the median seconds for all and for one."""
 
 import json
+import multiprocessing
 import os
 import signal
 import statistics
@@ -25,15 +26,29 @@ def measure(client: Client, pipe: Path, count: int) -> float:
     return time.monotonic() - start
 
 
+def work(server: Path, folder: str) -> None:
+    """The package starts workers only for a server in the same process, so its address is replaced."""
+    cluster = LocalCluster(folder)
+    address = "hq-current/access.json"
+    Path(cluster.cluster.server_dir, address).unlink()
+    Path(cluster.cluster.server_dir, address).symlink_to(server / address)
+    cluster.start_worker(WorkerConfig(cores=1))
+    signal.pause()
+
+
 def main(count: int, runs: int) -> None:
     with tempfile.TemporaryDirectory() as folder, LocalCluster(folder) as cluster:
-        # A worker starts its programs from one thread.
+        # A worker forks from one thread, and does so faster in a small process.
         for _ in range(2):
-            cluster.start_worker(WorkerConfig(cores=1))
+            arguments = Path(cluster.cluster.server_dir), tempfile.mkdtemp(dir=folder)
+            multiprocessing.get_context("spawn").Process(target=work, args=arguments, daemon=True).start()
         client, pipe = cluster.client(), Path(folder, "pipe")
         os.mkfifo(pipe)
         one = statistics.median(measure(client, pipe, 1) for _ in range(100))
         print(json.dumps([statistics.median(measure(client, pipe, count) for _ in range(runs)), one]))
+        for worker in multiprocessing.active_children():
+            worker.kill()
 
 
-main(int(sys.argv[1]), int(sys.argv[2]))
+if __name__ == "__main__":
+    main(int(sys.argv[1]), int(sys.argv[2]))
