@@ -18,13 +18,13 @@ mod lifecycle {
     }
 
     fn new_sandbox() -> Sandbox {
-        Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+        Sandbox::new(muster_testkit::program!())
     }
 
     #[test]
     fn quickstart_comes_up_sees_its_peers_and_leaves_nothing() {
         require_nodes();
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         let file = sandbox.write("quickstart.yaml", &quickstart());
         let file = file.to_str().unwrap();
         let before = sandbox.traces();
@@ -214,7 +214,7 @@ mod commands {
     #[test]
     fn exec_accounts_for_every_node() {
         require_nodes();
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         sandbox.write("cluster.yaml", "cluster: ex\ngroups:\n  web: { count: 3 }\n  db: {}\n");
         sandbox.muster(&["up"]).success();
         assert_eq!(sandbox.muster(&["exec", "web-2", "--", "hostname"]).success().stdout, "web-2\n");
@@ -247,7 +247,7 @@ mod commands {
 
     #[test]
     fn every_help_has_an_example() {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         let help = sandbox.muster(&["--help"]).success().stdout;
         let listed = |help: &str| -> Vec<String> {
             let lines =
@@ -269,7 +269,7 @@ mod commands {
 
     #[test]
     fn mistakes_have_their_exit_codes_and_hints() {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         sandbox.write("image.yaml", "cluster: x\ngroups:\n  web: { image: hots }\n");
         let cases: [(&[&str], i32, &str); 9] = [
             (&["validate", "image.yaml"], 65, "did you mean `host`?"),
@@ -297,7 +297,7 @@ mod commands {
 
     #[test]
     fn render_prints_what_a_node_is_given() {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         let text = "cluster: r\nvars: { word: hello }\ngroups:\n  db: {}\n  web:\n    count: 2\n    files:\n      /etc/app: \"{{ vars.word }} {{ getip('db') }}\\n\"\n";
         sandbox.write("cluster.yaml", text);
         let waits = sandbox.muster(&["render", "--node", "web-1"]).exits(64);
@@ -322,7 +322,7 @@ mod scale {
     #[test]
     fn groups_grow_and_shrink_and_up_keeps_the_number() {
         require_nodes();
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         let file = sandbox.write("sized.yaml", FILE);
         let file = file.to_str().unwrap();
         sandbox.muster(&["up", file]).success();
@@ -360,7 +360,7 @@ mod machine {
 
     #[test]
     fn doctor_tells_what_this_machine_can_do_and_changes_nothing() {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(muster_testkit::program!());
         let before = sandbox.traces();
         let reported = sandbox.muster(&["doctor", "--json"]);
         let report = reported.json();

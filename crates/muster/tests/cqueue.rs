@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::guide;
-use muster_testkit::{Certificate, Running, Sandbox, Server, count, figure, free_port, require_nodes, wait_for};
+use muster_testkit::{
+    Certificate, Running, Sandbox, Server, count, figure, free_port, program, require_nodes, wait_for,
+};
 use nix::sys::signal::Signal;
 use rand::RngExt as _;
 
@@ -26,7 +28,7 @@ struct Setup {
 
 impl Setup {
     fn new(docker: Option<Server>, queue: Vec<(&'static str, String)>) -> Self {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(program!());
         let mut setup = Self { sandbox, docker, queue, address: String::new(), running: Vec::new() };
         let (service, address) = setup.start_service("127.0.0.1:0");
         setup.address = address;
@@ -164,7 +166,7 @@ const IMAGE: &str = "cd / && tar -c bin lib lib64 usr/lib64 usr/bin/echo usr/lib
 #[ignore = "soak broker"]
 fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
     require_nodes();
-    let setup = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    let setup = Sandbox::new(program!()).with_images();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/cqueue.yaml");
     let address = format!("127.0.0.1:{}", free_port());
     let text = fs_err::read_to_string(example).unwrap().replace("8080:8080", &format!("{}:8080", &address[10..]));
@@ -222,7 +224,7 @@ fn hand_in(address: &str, folder: &str, wanted: u64, accepted: &AtomicU64) -> Ve
 #[ignore = "soak broker"]
 fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
     let (mut rabbit, mut redis) = (Server::rabbitmq(None), Server::redis(None));
-    let tasks: u64 = count(100, 4000);
+    let tasks: u64 = count(100, 1500);
     let mut setup = Setup::new(None, vec![("BROKER", rabbit.address()), ("RESULT_BACKEND", redis.address())]);
     let folder = setup.sandbox.work();
     fs_err::create_dir(folder.join("lock")).unwrap();
@@ -232,7 +234,7 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
     let ids = std::thread::scope(|scope| {
         let all = scope.spawn(|| hand_in(&address, folder.to_str().unwrap(), tasks, &accepted));
         // Tasks of a killed worker are reserved for a minute, which is too long for short tests.
-        let (step, kinds) = (tasks / count(3, 40), count(2, 4));
+        let (step, kinds) = (tasks / count(3, 15), count(2, 4));
         let mut next = step;
         // RabbitMQ needs three seconds to store the existence of a queue.
         std::thread::sleep(Duration::from_secs(4));

@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox, require_nodes};
+use muster_testkit::{Output, Running, Sandbox, program, require_nodes};
 use serde_json::Value;
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }
 
 /// A hub that lists the other nodes, nodes that do not refer to others, and a file on each.
@@ -124,7 +124,7 @@ mod nodes {
         let zeros = version.replace(|c: char| c.is_ascii_digit(), "0");
         let script = format!("s/{}/{zeros}/g", version.replace('.', "[.]"));
         let mut sed = Command::new("sed");
-        sed.env("LC_ALL", "C").arg(script).arg(env!("CARGO_BIN_EXE_muster"));
+        sed.env("LC_ALL", "C").arg(script).arg(program!());
         let file = fs_err::File::create(program).unwrap().into_parts().0;
         assert!(sed.stdout(file).status().unwrap().success());
         fs_err::set_permissions(program, PermissionsExt::from_mode(0o755)).unwrap();
@@ -142,7 +142,7 @@ mod nodes {
         sandbox.muster(&["scale", "web=2"]).success();
         // Like a package upgrade: the new file replaces the old one, and running processes continue.
         fs_err::remove_file(&program).unwrap();
-        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_muster"), &program).unwrap();
+        std::os::unix::fs::symlink(program!(), &program).unwrap();
         sandbox.muster(&["exec", "*", "--", "true"]).success();
         let reported = sandbox.muster(&["status"]).success();
         assert!(reported.stderr.contains("3 agents are older"), "{reported}");
@@ -316,7 +316,7 @@ mod sweeping {
     #[test]
     fn what_a_lost_state_leaves_is_found_shown_and_removed_and_what_is_known_is_not() {
         require_nodes();
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(program!());
         let before = sandbox.traces();
         sandbox.write("cluster.yaml", &FILE.replace("days", "lost"));
         sandbox.muster(&["up"]).success();

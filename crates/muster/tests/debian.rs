@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 use muster_dist::{Architecture, Release};
-use muster_testkit::{Sandbox, require_nodes, skipped};
+use muster_testkit::{Sandbox, program, require_nodes, skipped};
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(program!()).with_images()
 }
 
 /// Runs a shell script on the only node and returns its output.

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_testkit::{PATIENCE, Sandbox, Traces, count, figure, require_nodes};
+use muster_testkit::{PATIENCE, Sandbox, Traces, count, figure, program, require_nodes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -133,7 +133,7 @@ impl Tally {
 
 /// Creates the sandbox with the cluster file.
 fn cluster() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", FILE);
     sandbox
 }

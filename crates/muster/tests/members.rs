@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -29,7 +29,7 @@ groups:
 "#;
 
 fn new_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", FILE);
     sandbox.muster(&["up"]).success();
     sandbox
@@ -61,7 +61,7 @@ fn all_see_all(sandbox: &Sandbox) {
 #[test]
 fn nodes_that_start_again_and_new_ones_form_one_ring() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", &FILE.replace("count: 3", "count: 1"));
     sandbox.muster(&["up"]).success();
     sandbox.muster(&["stop", "--yes"]).success();
@@ -72,7 +72,7 @@ fn nodes_that_start_again_and_new_ones_form_one_ring() {
 
 /// Two stopped nodes that have no address of each other.
 fn stopped_strangers() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: pair\ngroups:\n  a: { count: 2 }\n");
     sandbox.muster(&["up"]).success();
     sandbox.muster(&["stop", "--yes"]).success();
@@ -117,7 +117,7 @@ fn started_nodes_that_have_not_found_each_other_are_joined() {
 #[test]
 fn up_waits_for_a_node_whose_seed_nodes_do_not_answer() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let file = |count: u8| format!("cluster: pair\ngroups:\n  a: {{ count: {count} }}\n");
     // The address that the second node will get.
     let route = |verb| sandbox.muster(&["exec", "a-1", "--", "ip", "route", verb, "blackhole", "10.77.0.3"]).success();

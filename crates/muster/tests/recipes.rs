@@ -31,7 +31,7 @@ mod systems;
 #[path = "recipes/tools.rs"]
 mod tools;
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 use serde_json::Value;
 
 const RECIPE: &str = r#"
@@ -55,7 +55,7 @@ const CLUSTER: &str =
     "cluster: vault\ngroups:\n  head: { recipe: vault/head }\n  guest: { recipe: vault/guest, count: 2..4 }\n";
 
 fn prepared_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/vault/recipe.yaml", RECIPE);
     sandbox.write("recipes/vault/key.j2", "{{ secrets.key }} {{ vars.motto }}\n");
     sandbox.write("cluster.yaml", CLUSTER);
@@ -168,7 +168,7 @@ mod cluster_files {
     use serde_json::{Value, json};
 
     fn new_sandbox() -> Sandbox {
-        Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+        Sandbox::new(muster_testkit::program!())
     }
 
     #[test]

@@ -15,7 +15,7 @@ mod upgrade;
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Sandbox, require_nodes, skipped, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, program, require_nodes, skipped, wait_for};
 
 /// Without a cache, a base image is built and packages are downloaded.
 const COLD_TIMEOUT: Duration = Duration::from_mins(10);
@@ -28,7 +28,7 @@ fn require_debian_nodes() {
 }
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(program!()).with_images()
 }
 
 #[test]
@@ -124,7 +124,7 @@ groups:
 
     #[test]
     fn mistakes_have_a_place_before_anything_is_made() {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(program!());
         let vars = "  partition: my partition
   shared_home: maybe
   partitions: [{ name: x, groups: [comptue] }]";

@@ -39,6 +39,6 @@ pub use servers::kubernetes;
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
 pub use ssh_hosts::{SshHosts, TOOLS};
-pub use stripped::{install_released, replace_program, stripped};
+pub use stripped::{install_released, program_of_soak, replace_program, stripped};
 pub use traces::Traces;
 pub use wait::{PATIENCE, wait_for};

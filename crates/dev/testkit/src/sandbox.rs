@@ -33,7 +33,7 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Can run next to other sandboxes. `program` is the binary: `env!("CARGO_BIN_EXE_muster")` in its own crate's tests.
+    /// Can run next to other sandboxes. `program` is the binary: `program!()` in its own crate's tests.
     pub fn new(program: impl Into<PathBuf>) -> Self {
         Self::with_turn(program.into(), LockMode::Shared, user::asked())
     }

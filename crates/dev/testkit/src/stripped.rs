@@ -2,14 +2,28 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use crate::{PATIENCE, Running};
 
 const PACK: &str = include_str!("stripped.sh");
 
+/// The path of the program under test: the release build in a soak, and otherwise the one that was built with the test.
+#[macro_export]
+macro_rules! program {
+    () => {
+        $crate::program_of_soak().unwrap_or(env!("CARGO_BIN_EXE_muster"))
+    };
+}
+
+pub fn program_of_soak() -> Option<&'static str> {
+    static PROGRAM: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("MUSTER_TEST_PROGRAM").ok());
+    PROGRAM.as_deref()
+}
+
 /// Returns a smaller copy of `built`, which is kept below `temporary`.
 pub fn stripped(built: impl AsRef<Path>, temporary: impl AsRef<Path>) -> PathBuf {
-    let folder = temporary.as_ref().join("packed");
+    let folder = temporary.as_ref().join(if program_of_soak().is_some() { "packed-release" } else { "packed" });
     fs_err::create_dir_all(&folder).expect("the folder can be written");
     let mut pack = Command::new("flock");
     pack.args([".", "sh", "-c", PACK, "sh"]).arg(built.as_ref()).current_dir(&folder);

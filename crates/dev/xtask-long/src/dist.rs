@@ -8,7 +8,7 @@ use xtask::out::say;
 use xtask::shell::{cargo, command, executable, read};
 use xtask::{setup, workspace};
 
-use crate::{bench, soak};
+use crate::bench;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -39,7 +39,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         None if architecture == own => bench::build()?,
         None => cross_build(architecture)?,
     };
-    let own_program = if architecture == own { program.clone() } else { soak::program()? };
+    let own_program = if architecture == own { program.clone() } else { bench::build()? };
     let root = workspace::root();
     // The commit's time makes the build reproducible.
     let time = read(command("git", &["log", "-1", "--format=%ct"]))?.trim().parse().context("git knows its time")?;
@@ -81,7 +81,7 @@ fn gaps(is_signed: bool) -> Result<Vec<String>> {
 }
 
 /// Builds with Debian's cross compiler, which also compiles the libraries that are written in C.
-fn cross_build(architecture: Architecture) -> Result<PathBuf> {
+pub(crate) fn cross_build(architecture: Architecture) -> Result<PathBuf> {
     let (target, compiler) = (architecture.target(), format!("{}-linux-gnu-gcc", architecture.kernel));
     if !setup::is_there(&compiler) {
         let gcc = format!("gcc-{}-linux-gnu", architecture.kernel.replace('_', "-"));

@@ -7,14 +7,12 @@ mod test_programs;
 mod upgrade;
 
 use std::num::NonZero;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use xtask::out::say;
 use xtask::setup::{self, RaisedLimits};
-use xtask::shell::{cargo, executable};
 use xtask::soaks::record::{Outcome, Record};
 use xtask::soaks::{self, SOAKS, Soak, Work};
 
@@ -24,7 +22,7 @@ use crate::stamp;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Name of the soak
-    #[arg(required_unless_present = "stale", value_parser = SOAKS.iter().map(|soak| soak.name).collect::<Vec<_>>())]
+    #[arg(required_unless_present_any = ["stale", "all"], value_parser = SOAKS.iter().map(|soak| soak.name).collect::<Vec<_>>())]
     name: Option<String>,
     /// The commit that counts as released, for `upgrade`
     #[arg(value_name = "COMMIT")]
@@ -32,6 +30,9 @@ pub(crate) struct Args {
     /// Run only the parts whose names contain this text; can be repeated
     #[arg(long, value_name = "TEXT")]
     part: Vec<String>,
+    /// Run all soaks, one after the other
+    #[arg(long, conflicts_with_all = ["name", "part"])]
+    all: bool,
     /// Run only the parts that have not passed
     #[arg(long)]
     resume: bool,
@@ -59,8 +60,24 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         return Ok(());
     }
+    if !args.all {
+        return run_soak(args.name.as_deref().and_then(soaks::find).context("clap knows the names")?, args);
+    }
+    let mut unsuccessful = Vec::new();
+    for soak in SOAKS {
+        if args.resume && Record::read(soak.name)?.has_passed() {
+            continue;
+        }
+        if let Err(error) = run_soak(soak, args) {
+            say(&format!("error: {error:#}"));
+            unsuccessful.push(soak.name);
+        }
+    }
+    ensure!(unsuccessful.is_empty(), "these soaks have not passed: {}", unsuccessful.join(", "));
+    Ok(())
+}
 
-    let soak = args.name.as_deref().and_then(soaks::find).context("clap knows the names")?;
+fn run_soak(soak: &Soak, args: &Args) -> Result<()> {
     ensure!(args.released.is_none() || matches!(soak.work, Work::Upgrade), "only `upgrade` starts from a commit");
     let commit = stamp::commit()?;
     ensure!(
@@ -92,19 +109,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Builds today's program as tests use it.
-pub(crate) fn program() -> Result<PathBuf> {
-    // Without a test among the targets, libraries get other features, and are all built again.
-    let arguments =
-        ["build", "--workspace", "--bin", "muster", "--test", "cluster", "--message-format=json-render-diagnostics"];
-    executable(cargo(&arguments), "muster")
-}
-
 /// Installs and builds what a soak needs.
 fn prepare(soak: &Soak, args: &Args) -> Result<Vec<Part>> {
     setup::for_soaks()?;
     match &soak.work {
-        Work::Tests(tests) => test_programs::parts(tests),
+        Work::Tests(tests) => test_programs::parts(tests, tests.released),
         Work::Fuzz => fuzz::parts(),
         Work::Upgrade => upgrade::parts(args.released.as_deref()),
     }

@@ -9,7 +9,7 @@ mod servers;
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Running, Sandbox, guide};
+use muster_testkit::{Output, PATIENCE, Running, Sandbox, guide, program};
 
 /// `fails CODE TEXT COMMAND...` requires that exit code and that text; `says TEXT COMMAND...` the same for a success.
 const FUNCTIONS: &str = r#"
@@ -26,11 +26,11 @@ struct Lab(Sandbox);
 
 impl Lab {
     fn new() -> Self {
-        Self(Sandbox::new(env!("CARGO_BIN_EXE_muster")))
+        Self(Sandbox::new(program!()))
     }
 
     fn with_images() -> Self {
-        Self(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images())
+        Self(Sandbox::new(program!()).with_images())
     }
 
     #[track_caller]

@@ -1,11 +1,11 @@
 //! `muster copy` between this machine and nodes.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 #[test]
 fn files_and_folders_reach_nodes_and_come_back() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let file = sandbox.write("cluster.yaml", "cluster: files\ngroups: { web: { count: 2 } }\n");
     sandbox.muster(&["up", "--yes", file.to_str().unwrap()]).success();
     sandbox.write("site/index.html", "first");

@@ -6,12 +6,12 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::process::{Output, Stdio};
 
-use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
 
 #[test]
 fn commands_get_what_they_are_given_and_nodes_are_accounted_for() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: ex\ngroups:\n  web: { count: 3 }\n");
     sandbox.muster(&["up"]).success();
     every_node_gets_the_whole_input(&sandbox);

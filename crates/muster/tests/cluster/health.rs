@@ -1,6 +1,6 @@
 //! Health of existing nodes: all commands see failures, `up` repairs them, and data is only lost if the node is named.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 /// A node that is healthy while its service, simulated by a file, exists. Its reload starts the service.
 const SERVICE: &str = r"cluster: care
@@ -18,7 +18,7 @@ groups:
 
 /// Creates the cluster with both nodes.
 fn prepared_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", SERVICE);
     sandbox.muster(&["up"]).success();
     sandbox.muster(&["scale", "db=2"]).success();
@@ -84,7 +84,7 @@ fn machines_that_hold_data_go_by_name_only() {
 #[test]
 fn nodes_whose_turn_never_came_cause_no_warning_and_do_not_count_as_removed() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let hub = "{ write_files: [{ path: /etc/all, content: '{{ nodes | length }}' }], runcmd: ['false'] }";
     let groups = format!("{{ hub: {{ cloud_init: {hub} }}, web: {{ count: 2, needs: [hub] }} }}");
     sandbox.write("cluster.yaml", &format!("cluster: early\ngroups: {groups}\n"));

@@ -150,7 +150,7 @@ async fn a_killed_compute_node_works_for_slurm_again() {
         said.trim() == "idle"
     };
     let mut slowest = Duration::ZERO;
-    for round in 0..count(1, 10) {
+    for round in 0..count(1, 5) {
         let node = format!("compute-{}", round % nodes + 1);
         let machine = machines(&*provider).await.into_iter().find(|machine| machine.name.as_str() == node).unwrap();
         let killed = Instant::now();

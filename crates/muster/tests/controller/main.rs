@@ -24,11 +24,11 @@ mod workers;
 use std::path::Path;
 use std::process::Command;
 
-use muster_testkit::{Output, PATIENCE, Running, Sandbox};
+use muster_testkit::{Output, PATIENCE, Running, Sandbox, program};
 use serde_json::Value;
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }
 
 /// A running controller with its addresses.

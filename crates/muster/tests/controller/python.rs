@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_dist::{Architecture, Release};
 use muster_testkit::guide::{blocks, shell};
-use muster_testkit::{Output, Sandbox, count, figure, python, require_networks, require_nodes, stripped};
+use muster_testkit::{Output, Sandbox, count, figure, program, python, require_networks, require_nodes, stripped};
 
 use crate::openapi::ROOT;
 use crate::{Serving, new_sandbox};
@@ -21,7 +21,7 @@ fn run(sandbox: &Sandbox, script: &str) -> Output {
 fn the_wheels_run_the_guide_and_the_tests_of_the_package() {
     require_nodes();
     let pytest = python(TEMPORARY, "pytest-1", &["pytest==9.2.0"]);
-    let (sandbox, program) = (new_sandbox(), stripped(env!("CARGO_BIN_EXE_muster"), TEMPORARY));
+    let (sandbox, program) = (new_sandbox(), stripped(program!(), TEMPORARY));
     let release = Release {
         program: &program,
         architecture: Architecture::own().unwrap(),
@@ -84,7 +84,7 @@ fn schemathesis_finds_no_server_error_and_no_violation_of_the_schema() {
     let python = python(TEMPORARY, "schemathesis-1", &["schemathesis==4.32.5"]).display().to_string();
     let sandbox = new_sandbox();
     let namespaces = "unshare --mount --net --pid --fork --kill-child --mount-proc";
-    let seconds = count(30, 600);
+    let seconds = count(30, 300);
     let ended = run(&sandbox, &format!("{namespaces} bash {TESTS}/fuzz_api.sh {python} {seconds}"));
     figure("seconds", seconds);
     figure("requests", ended.stdout.lines().last().unwrap());

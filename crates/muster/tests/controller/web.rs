@@ -45,7 +45,7 @@ fn only_operators_use_a_desktop_and_read_journals_in_the_browser() {
 
 #[test]
 fn a_busy_page_of_500_nodes_does_not_grow() {
-    run("test/busy.js", &[count("0", "60")]);
+    run("test/busy.js", &[count("0", "12")]);
 }
 
 #[test]

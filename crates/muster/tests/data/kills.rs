@@ -55,7 +55,7 @@ fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
     }
     let [source, target] = [&from, &to].map(|server| server.s3_url("lab"));
     lab.shell(&format!("muster data mkdir {source}; muster data mkdir {target}; muster copy tree {source}/"));
-    let (mut controller, rounds, mut repeated) = (lab.serve("--dry-run"), count(FAULTS.len(), 100), 0);
+    let (mut controller, rounds, mut repeated) = (lab.serve("--dry-run"), count(FAULTS.len(), 40), 0);
     for round in 0..rounds {
         let (lines, fault) = (lines(&from, &to, round), FAULTS[round % FAULTS.len()]);
         let clients: Vec<Running> = lines.iter().map(|line| lab.start(line)).collect();

@@ -19,7 +19,7 @@ mod transfers;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::storage::{content, with_keys};
-use muster_testkit::{Output, Running, Sandbox, guide, wait_for};
+use muster_testkit::{Output, Running, Sandbox, guide, program, wait_for};
 use serde_json::Value;
 
 /// Three parts.
@@ -45,7 +45,7 @@ struct Lab(Sandbox);
 
 impl Lab {
     fn new() -> Self {
-        Self(with_keys(Sandbox::new(env!("CARGO_BIN_EXE_muster"))))
+        Self(with_keys(Sandbox::new(program!())))
     }
 
     fn start(&self, line: &str) -> Running {

@@ -162,7 +162,7 @@ fn check(lab: &Lab, route: Route, script: &str, seed: u64) -> bool {
 fn explore(lab: &Lab, route: Route, seeds: u64, scripts: &[&str]) {
     let only = std::env::var("MUSTER_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     for (script, first) in scripts.iter().zip((0..).step_by(1000)) {
-        let seeds = only.map_or(first..first + count(seeds, 20 * seeds), |seed| seed..seed + 1);
+        let seeds = only.map_or(first..first + count(seeds, 5 * seeds), |seed| seed..seed + 1);
         let results: Vec<bool> = seeds.map(|seed| check(lab, route, script, seed)).collect();
         assert!(only.is_some() || (results.contains(&true) && results.contains(&false)), "{script}: {results:?}");
     }

@@ -1,6 +1,6 @@
 //! The recipe `dataavenue` by its guide. Its storage nodes are also a real Swift, and a second implementation of S3.
 
-use muster_testkit::{PATIENCE, Sandbox, figure, free_port, guide, require_nodes};
+use muster_testkit::{PATIENCE, Sandbox, figure, free_port, guide, program, require_nodes};
 
 use crate::Lab;
 use crate::systems::exercise;
@@ -18,7 +18,7 @@ fn the_file_of_the_guide_is_valid() {
 #[test]
 #[ignore = "soak data"]
 fn the_cluster_of_the_guide_copies_between_its_servers() {
-    let lab = Lab(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab(Sandbox::new(program!()).with_images());
     require_nodes();
     lab.0.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
     let (guide, _) = GUIDE.split_once("```sh\nmuster down").unwrap();
@@ -34,7 +34,7 @@ fn the_cluster_of_the_guide_copies_between_its_servers() {
         ("AWS_SECRET_ACCESS_KEY", secret.trim().to_owned()),
     ];
     for url in ["swift://lab".to_owned(), format!("s3+http://127.0.0.1:{port}/other")] {
-        let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+        let sandbox = Sandbox::new(program!());
         let client =
             Lab(variables.clone().into_iter().fold(sandbox, |it, (name, value)| it.with_variable(name, value)));
         exercise(&client, &url);

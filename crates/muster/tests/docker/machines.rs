@@ -120,7 +120,7 @@ async fn an_image_with_systemd_is_started_by_it() {
 async fn debian() -> PathBuf {
     let folder = muster_testkit::images();
     let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
-    let program = PathBuf::from(env!("CARGO_BIN_EXE_muster"));
+    let program = PathBuf::from(muster_testkit::program!());
     let factory = muster_provider_local::LocalFactory { program, images: images.images_dir.clone() };
     let request = ImageRequest { image: Some("debian-12".to_owned()), ..ImageRequest::default() };
     let built = factory

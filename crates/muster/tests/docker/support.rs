@@ -14,7 +14,7 @@ use muster_provider::{
     Tags,
 };
 use muster_provider_docker::DockerFactory;
-use muster_testkit::{Sandbox, Server};
+use muster_testkit::{Sandbox, Server, program};
 use muster_transport::{AgentClient, TransportError};
 use muster_types::{ClientToken, NodeName};
 use serde_json::Value;
@@ -51,7 +51,7 @@ pub(crate) fn bench(kind: Kind) -> Bench {
 
 impl Bench {
     pub(crate) fn new(server: Server) -> Self {
-        Self { server, program: muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")) }
+        Self { server, program: muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR")) }
     }
 
     /// A sandbox whose environment names this engine.

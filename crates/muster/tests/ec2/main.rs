@@ -20,7 +20,7 @@ mod updates;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::ec2::Ec2Server;
-use muster_testkit::{CloudMachines, Inside, Output, Sandbox};
+use muster_testkit::{CloudMachines, Inside, Output, Sandbox, program};
 
 /// A user with an account. The sandbox is dropped first, because it removes its clusters.
 struct User {
@@ -30,7 +30,7 @@ struct User {
 }
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")))
+    Sandbox::new(muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR")))
 }
 
 impl User {

@@ -29,7 +29,7 @@ use serde::de::DeserializeOwned;
 fn program() -> PathBuf {
     match std::env::var_os("MUSTER_EDITS_PROGRAM") {
         Some(other) => other.into(),
-        None => muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")),
+        None => muster_testkit::stripped(muster_testkit::program!(), env!("CARGO_TARGET_TMPDIR")),
     }
 }
 

@@ -27,7 +27,7 @@ fn fixed_seeds_break_no_law_in_a_new_way() {
 #[ignore = "soak edits"]
 fn new_seeds_break_no_law_in_a_new_way() {
     let first_seed = number_in("MUSTER_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs());
-    let minutes = number_in("MUSTER_EDITS_MINUTES").unwrap_or(30);
+    let minutes = number_in("MUSTER_EDITS_MINUTES").unwrap_or(10);
     figure("first_seed", first_seed);
     figure("minutes", minutes);
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, Traces, require_nodes};
+use muster_testkit::{Sandbox, Traces, program, require_nodes};
 use nix::sys::signal::Signal;
 
 fn new_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: mine\ngroups:\n  web: { count: 3, recipe: hello }\n");
     // Creates the state before the first comparison.
     sandbox.muster(&["ls"]).success();

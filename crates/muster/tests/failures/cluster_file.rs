@@ -1,6 +1,6 @@
 //! The page about the keys of a cluster file: `muster validate` accepts each example.
 
-use muster_testkit::Sandbox;
+use muster_testkit::{Sandbox, program};
 
 const PAGE: &str = include_str!("../../../../docs/reference/cluster-file.md");
 
@@ -108,7 +108,7 @@ fn complete(place: &KeyContext, example: &str, separator: &str) -> String {
 
 #[test]
 fn each_example_of_the_keys_is_accepted() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     for (name, text) in [
         ("common.yaml", "vars: { site: lab }\n"),
         ("app.conf", "text\n"),

@@ -1,6 +1,6 @@
 //! The page of each message code: its example must cause exactly that message.
 
-use muster_testkit::{Sandbox, figure};
+use muster_testkit::{Sandbox, figure, program};
 
 /// The files of an example: each follows a line with its name; the first one may be the cluster file.
 fn files(page: &str) -> Vec<(String, String)> {
@@ -20,7 +20,7 @@ fn files(page: &str) -> Vec<(String, String)> {
 
 #[test]
 fn each_example_causes_what_its_page_is_about() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let explained = sandbox.muster(&["explain", "--json"]).success().json();
     let mut tried = 0;
     for entry in explained["codes"].as_array().unwrap() {
@@ -46,7 +46,7 @@ fn each_example_causes_what_its_page_is_about() {
 
 #[test]
 fn a_code_is_explained_with_an_example_and_a_remedy() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let text = sandbox.muster(&["explain", "m0303"]).success().stdout;
     for part in [
         "M0303  Groups depend on each other in a cycle",

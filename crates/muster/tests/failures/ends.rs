@@ -1,9 +1,9 @@
 //! Tests the expiry of clusters.
 
-use muster_testkit::{PATIENCE, Sandbox, Traces, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, Traces, program, require_nodes, wait_for};
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }
 
 fn clusters(sandbox: &Sandbox) -> Vec<serde_json::Value> {

@@ -15,14 +15,14 @@ use std::process::Command;
 
 use muster_stdx::{FileLock, LockMode};
 use muster_store_sql::KeptFile;
-use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes};
+use muster_testkit::{PATIENCE, Running, Sandbox, program, require_nodes};
 use nix::sys::signal::Signal;
 
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failures/released/9ac127e.tar.gz");
 
 fn new_sandbox() -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     unpack(&sandbox);
     crate::released::renew_certificates(&sandbox.state().join("clusters/old"));
     sandbox

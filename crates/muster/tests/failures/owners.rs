@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, Traces, require_nodes, wait_for};
+use muster_testkit::{Sandbox, Traces, program, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 const FILE: &str = "cluster: mine\ngroups:\n  web:\n    count: 2\n    files: { /etc/motd: hello }\n";
 
 fn cluster() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", FILE);
     sandbox
 }

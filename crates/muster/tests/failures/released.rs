@@ -18,7 +18,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use muster_pki::{Authority, NodeKey};
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 use muster_types::{ClusterName, NodeName, Redacted};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ const FILE: &str = include_str!("released/old.yaml");
 const STATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failures/released/state.tar.gz");
 
 pub(crate) fn new_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     fs_err::create_dir_all(sandbox.state()).unwrap();
     let unpacked = Command::new("tar").arg("-xzf").arg(STATE).arg("-C").arg(sandbox.state()).status().unwrap();
     assert!(unpacked.success());

@@ -1,12 +1,12 @@
-//! The program as installed by users: from the Debian package, and by `cargo install`.
+//! The program as installed by users: from the Debian package, from the wheel, and by `cargo install`.
 //! `cargo xtask soak install` tests release builds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use muster_dist::{Architecture, Release};
-use muster_testkit::{Running, Sandbox, count, figure, require_nodes};
+use muster_testkit::{Running, Sandbox, figure, guide, program, require_nodes};
 use tempfile::TempDir;
 
 const QUICKSTART: &str = include_str!("../../../../examples/quickstart.yaml");
@@ -23,14 +23,7 @@ fn done(command: &mut Command) {
 
 /// Builds the package and extracts it.
 fn packaged(folder: &Path) -> PathBuf {
-    let built: PathBuf = if count(false, true) {
-        done(Command::new("cargo").args(["build", "--locked", "--release", "-p", "muster"]).current_dir(root()));
-        let found =
-            Command::new("find").arg(root().join("target")).args(["-path", "*/release/muster"]).output().unwrap();
-        String::from_utf8(found.stdout).unwrap().lines().next().unwrap().into()
-    } else {
-        env!("CARGO_BIN_EXE_muster").into()
-    };
+    let built = PathBuf::from(program!());
     let architecture = Architecture::own().unwrap();
     let release = Release {
         program: &built,
@@ -61,19 +54,13 @@ fn installed_by_cargo(folder: &Path) -> PathBuf {
     folder.join("bin/muster")
 }
 
-fn prepared_sandbox(program: &Path) -> Sandbox {
+fn brings_up_clusters(program: &Path) {
     let sandbox = Sandbox::new(program).with_images();
     sandbox.write("quickstart.yaml", QUICKSTART);
-    sandbox.write("deb.yaml", DEBIAN);
-    sandbox
-}
-
-fn brings_up_the_quickstart(sandbox: &Sandbox) {
     sandbox.muster(&["up", "quickstart.yaml"]).success();
     sandbox.muster(&["down", "quickstart", "--yes"]).success();
-}
 
-fn brings_up_debian(sandbox: &Sandbox) {
+    sandbox.write("deb.yaml", DEBIAN);
     sandbox.muster(&["up", "deb.yaml"]).success();
     let system = sandbox.muster(&["exec", "-c", "deb", "n-1", "--", "cat", "/etc/debian_version"]).success().stdout;
     assert!(system.starts_with("12"), "{system}");
@@ -84,18 +71,32 @@ fn brings_up_debian(sandbox: &Sandbox) {
 fn an_installed_program_brings_up_clusters() {
     require_nodes();
     let folder = TempDir::new().unwrap();
-    let release = prepared_sandbox(&packaged(folder.path()));
-    brings_up_the_quickstart(&release);
-    brings_up_debian(&release);
-    if count(false, true) {
-        let start = Instant::now();
-        let program = installed_by_cargo(folder.path());
-        figure("cargo_install_s", start.elapsed().as_secs());
-        figure("installed_mib", fs_err::metadata(&program).unwrap().len() >> 20);
-        let installed = prepared_sandbox(&program);
-        brings_up_the_quickstart(&installed);
-        brings_up_debian(&installed);
-    }
+    brings_up_clusters(&packaged(folder.path()));
+}
+
+#[test]
+#[ignore = "soak install"]
+fn cargo_installs_from_the_repository() {
+    require_nodes();
+    let (folder, start) = (TempDir::new().unwrap(), Instant::now());
+    let program = installed_by_cargo(folder.path());
+    figure("cargo_install_s", start.elapsed().as_secs());
+    figure("installed_mib", fs_err::metadata(&program).unwrap().len() >> 20);
+    brings_up_clusters(&program);
+}
+
+#[test]
+#[ignore = "soak install"]
+fn dist_makes_signed_packages_that_work() {
+    require_nodes();
+    let folder = TempDir::new().unwrap();
+    let mut bash = Command::new("bash");
+    bash.args(["-euo", "pipefail", "-c", &guide::scripts(&["recipes/site/functions", "images/dist"])]);
+    bash.env("CHECKOUT", root()).env("PROGRAM", program!()).current_dir(&folder);
+    Running::start(bash).wait_within(Duration::from_mins(40)).success();
+
+    brings_up_clusters(&folder.path().join("deb/usr/bin/muster"));
+    brings_up_clusters(&folder.path().join("venv/bin/muster"));
 }
 
 #[test]
@@ -103,7 +104,7 @@ fn a_release_has_packages_for_its_own_machines_and_for_their_owners() {
     let folder = TempDir::new().unwrap();
     let (program, out) = (folder.path().join("program"), folder.path().join("out"));
     fs_err::write(&program, "for arm64").unwrap();
-    let (architecture, own_program) = (Architecture::named("arm64").unwrap(), env!("CARGO_BIN_EXE_muster").as_ref());
+    let (architecture, own_program) = (Architecture::named("arm64").unwrap(), program!().as_ref());
     let release = Release {
         program: &program,
         architecture,

@@ -13,14 +13,14 @@ mod repository;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox};
+use muster_testkit::{Output, Running, Sandbox, program};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::repository::Repository;
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(program!()).with_images()
 }
 
 /// The base image that all tests share; built by the first of them.

@@ -1,6 +1,6 @@
 //! The first steps of a new user according to the README, with the complete output as a snapshot.
 
-use muster_testkit::{Output, Sandbox, require_nodes};
+use muster_testkit::{Output, Sandbox, program, require_nodes};
 
 /// The progress of the other nodes is the same, but its order varies.
 const OTHERS: [&str; 4] = ["web-2", "web-3", "web-4", "web-5"];
@@ -48,7 +48,7 @@ fn is_progress_of_others(line: &str) -> bool {
 fn quickstart_edit_mistake_scale_crash_removal() {
     require_nodes();
     let file = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart.yaml")).unwrap();
-    let mut journey = Journey { sandbox: Sandbox::new(env!("CARGO_BIN_EXE_muster")), reported: String::new() };
+    let mut journey = Journey { sandbox: Sandbox::new(program!()), reported: String::new() };
     journey.types("muster status");
     journey.edits("quickstart.yaml", &file);
     journey.types("muster up quickstart.yaml").success();

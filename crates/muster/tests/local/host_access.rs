@@ -6,7 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
 use muster_testkit::{
-    PATIENCE, Running, Sandbox, free_port, require_networks, require_nodes, require_nodes_as_plain_user, wait_for,
+    PATIENCE, Running, Sandbox, free_port, program, require_networks, require_nodes, require_nodes_as_plain_user,
+    wait_for,
 };
 
 /// A web server on each node, which returns the node's name.
@@ -30,7 +31,7 @@ fn get_as_nobody(port: u16) -> String {
 #[test]
 fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let (port, other) = (free_port(), free_port());
     let file = |port: u16| {
         format!(
@@ -88,7 +89,7 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
 #[test]
 fn folders_of_the_machine_are_seen_and_written_only_where_the_file_says_so() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("site/page", "hello\n");
     let data = sandbox.root().join("cache/data");
     // The user who runs the program must own the folder, so that the nodes can write to it.
@@ -186,7 +187,7 @@ fn within(network: &Running, command: &Command) -> Command {
 #[test]
 fn another_network_is_refused_before_a_machine_is_replaced() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let up = |settings: &str| {
         sandbox.write("cluster.yaml", &format!("cluster: net\nlocal: {{ {settings} }}\ngroups: {{ web: }}\n"));
         sandbox.muster(&["up", "--yes"])
@@ -221,7 +222,7 @@ fn fetch(world: &World, sandbox: &Sandbox) -> String {
 fn nodes_reach_what_the_machine_reaches_and_nothing_of_it_is_left() {
     require_nodes();
     require_networks();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let world = World::new(&sandbox);
     sandbox.write("cluster.yaml", UPLINK);
     // A firewall that drops unknown traffic, like Docker's.
@@ -265,7 +266,7 @@ fn a_plain_user_s_nodes_get_out_by_a_program_that_ends_with_them() {
     if !["pasta", "slirp4netns"].iter().any(|name| std::path::Path::new("/usr/bin").join(name).exists()) {
         muster_testkit::skipped("neither pasta nor slirp4netns is here");
     }
-    let sandbox = Sandbox::of_plain_user(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::of_plain_user(program!());
     let world = World::new(&sandbox);
     let before = world.traces();
     sandbox.write("cluster.yaml", UPLINK);

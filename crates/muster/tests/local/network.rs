@@ -1,7 +1,7 @@
 //! The network of a local cluster: nodes reach each other through the switch, and protocols that need a shared network
 //! segment work.
 
-use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes};
+use muster_testkit::{PATIENCE, Running, Sandbox, program, require_nodes};
 
 /// Determines the node's own address.
 const OWN: &str = "own = socket.inet_aton(socket.gethostbyname(socket.gethostname()))";
@@ -9,7 +9,7 @@ const OWN: &str = "own = socket.inet_aton(socket.gethostbyname(socket.gethostnam
 #[test]
 fn a_node_knows_the_hardware_address_of_the_switch_alone() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: wide\ngroups:\n  web: { count: 12 }\n");
     sandbox.muster(&["up"]).success();
     let sh = |node: &str, script: &str| sandbox.muster(&["exec", node, "--", "sh", "-c", script]).success().stdout;
@@ -51,7 +51,7 @@ fn multicasts_arrive(sandbox: &Sandbox) {
 #[test]
 fn the_process_behind_a_cluster_keeps_no_secret_of_its_caller() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: quiet\ngroups:\n  web: { count: 1 }\n");
     let mut command = sandbox.command(&["up"]);
     command.env("APP_TOKEN", "not-for-the-shepherd");

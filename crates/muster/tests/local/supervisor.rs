@@ -1,12 +1,12 @@
 //! The supervisor of a cluster: how commands find it, and how it ends.
 
-use muster_testkit::{Running, Sandbox, require_nodes, wait_for};
+use muster_testkit::{Running, Sandbox, program, require_nodes, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 fn cluster() -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("cluster.yaml", "cluster: demo\ngroups: { n: { count: 1 } }\n");
     sandbox.muster(&["up"]).success();
     sandbox

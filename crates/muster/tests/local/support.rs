@@ -53,7 +53,7 @@ fn images() -> ImageContext {
 }
 
 pub(crate) async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
-    open_with(PathBuf::from(env!("CARGO_BIN_EXE_muster")), context(&folder)).await
+    open_with(PathBuf::from(muster_testkit::program!()), context(&folder)).await
 }
 
 /// `program` is the program that starts the supervisor.

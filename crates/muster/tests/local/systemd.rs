@@ -236,7 +236,7 @@ async fn systemd_nodes_end_with_their_supervisor_and_start_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_nodes_than_the_machine_can_hold_are_refused_before_the_first() {
     let folder = tempfile::tempdir().unwrap();
-    let provider = open_with(env!("CARGO_BIN_EXE_muster").into(), context(folder.path())).await.unwrap();
+    let provider = open_with(muster_testkit::program!().into(), context(folder.path())).await.unwrap();
     let batch = |count, image: &str| MachineBatch {
         count,
         image: Some(image.to_owned()),
@@ -257,7 +257,7 @@ async fn boots_where(umount: &str) {
     require_root();
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let program = folder.path().join("muster");
-    let muster = env!("CARGO_BIN_EXE_muster");
+    let muster = muster_testkit::program!();
     let script = format!("#!/bin/sh\nexec unshare --mount sh -c '{umount}; exec \"$0\" \"$@\"' {muster} \"$@\"\n");
     write_program(&program, &script);
     let provider = open_with(program, context(folder.path())).await.unwrap();

@@ -1,13 +1,11 @@
 //! Clusters of plain users: what works without privileges, and what subordinate ids add.
 
-use muster_testkit::{Sandbox, require_nodes_as_plain_user};
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
+use muster_testkit::{Sandbox, program, require_nodes_as_plain_user};
 
 #[test]
 fn one_account_is_enough_for_the_machine_s_own_programs() {
     require_nodes_as_plain_user();
-    let sandbox = Sandbox::of_plain_user(PROGRAM).with_one_account();
+    let sandbox = Sandbox::of_plain_user(program!()).with_one_account();
     // A name of the maximum length.
     sandbox
         .write("cluster.yaml", &format!("cluster: {}\ngroups:\n  web: {{ count: 2 }}\n", "alone".repeat(12) + "too"));
@@ -30,7 +28,7 @@ fn one_account_is_enough_for_the_machine_s_own_programs() {
 /// Looking up the user name would make the C library load modules, which a static program cannot do.
 #[test]
 fn a_user_needs_no_name() {
-    let sandbox = Sandbox::of_unnamed_user(PROGRAM);
+    let sandbox = Sandbox::of_unnamed_user(program!());
     let reported = sandbox.muster(&["doctor", "--json"]).json();
     assert!(reported["providers"][0]["findings"].is_array(), "{reported}");
 }
@@ -82,7 +80,7 @@ fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
     if !nix::unistd::geteuid().is_root() {
         muster_testkit::skipped("only root can give a part of the cgroups away");
     }
-    let sandbox = Sandbox::of_plain_user(PROGRAM).with_images();
+    let sandbox = Sandbox::of_plain_user(program!()).with_images();
     // The kernel ends the largest process, and counts the 60 MiB of its program that the agent of a debug build maps.
     let text = "cluster: given\ngroups:\n  small: { size: { memory: 128M } }\n  debian: { image: debian-12 }\n";
     sandbox.write("cluster.yaml", text);
@@ -112,7 +110,7 @@ fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
 #[test]
 fn debian_is_made_and_run_by_a_plain_user() {
     require_nodes_as_plain_user();
-    let sandbox = Sandbox::of_plain_user(PROGRAM).with_images();
+    let sandbox = Sandbox::of_plain_user(program!()).with_images();
     let text = "cluster: debian\ngroups:\n  web:\n    image: debian-12\n    count: 2\n    cloud_init:\n      packages: [tree]\n      \
                 users: [{ name: ana, shell: /bin/bash }]\n      runcmd: [ \"install -d -o ana /srv/ana\" ]\n";
     sandbox.write("cluster.yaml", text);

@@ -74,7 +74,7 @@ impl Servers {
     }
 
     async fn open(self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
-        let program = muster_testkit::stripped(PROGRAM, env!("CARGO_TARGET_TMPDIR"));
+        let program = muster_testkit::stripped(muster_testkit::program!(), env!("CARGO_TARGET_TMPDIR"));
         let provider = MetalFactory { program }.open(context).await?;
         provider.capabilities().network_boot.unwrap().use_agents(Arc::new(self));
         Ok(provider)

@@ -1,7 +1,7 @@
 //! Edits the file at each stage of a boot, with the real program and a scripted machine.
 
 use muster_testkit::pxe::{self, Client, Link, Machine, MessageType};
-use muster_testkit::{PATIENCE, wait_for};
+use muster_testkit::{PATIENCE, program, wait_for};
 
 use super::scripted::{FirstStage, entry};
 use super::*;
@@ -11,7 +11,7 @@ fn file() -> String {
 }
 
 pub(crate) fn with_image() -> (Sandbox, Link) {
-    let sandbox = Sandbox::new(muster_testkit::stripped(PROGRAM, env!("CARGO_TARGET_TMPDIR"))).with_images();
+    let sandbox = Sandbox::new(muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR"))).with_images();
     sandbox.write("cluster.yaml", &file());
     sandbox.write("answers", "echo ${server} http://${server}/\n");
     sandbox.start(&["image", "build", "--file", "cluster.yaml"]).wait_within(LONGEST).success();
@@ -208,5 +208,5 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
 fn a_router_admits_nobody_also_after_its_removal() {
     let script = muster_testkit::guide::scripts(&["recipes/site/functions", "metal/router"]);
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/../adapters/providers/metal/src/node_network");
-    muster_testkit::guide::run_script(&Sandbox::new(PROGRAM).with_images(), &format!("sources={sources}\n{script}"));
+    muster_testkit::guide::run_script(&Sandbox::new(program!()).with_images(), &format!("sources={sources}\n{script}"));
 }

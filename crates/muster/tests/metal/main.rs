@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use muster_testkit::{Inside, Output, Rack, Running, Sandbox};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 const LONGEST: Duration = Duration::from_mins(40);
 /// The start of a cluster file for the rack; the caller adds settings and closes the mapping.
 const HEAD: &str =

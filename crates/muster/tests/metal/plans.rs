@@ -5,14 +5,14 @@ use muster_testkit::pxe::{Client, Link, Machine, MessageType};
 use super::*;
 
 fn with_hosts(options: &str, settings: &str, group: &str) -> Owner {
-    let owner = Owner::new(Sandbox::new(PROGRAM), options);
+    let owner = Owner::new(Sandbox::new(muster_testkit::program!()), options);
     owner.sandbox.write("cluster.yaml", &format!("{HEAD}, {settings} }}\ngroups: {{ db: {{ {group} }} }}"));
     owner
 }
 
 #[test]
 fn the_example_and_the_guide_are_valid() {
-    let sandbox = Sandbox::new(PROGRAM);
+    let sandbox = Sandbox::new(muster_testkit::program!());
     let guide = muster_testkit::guide::blocks(include_str!("../../../../docs/guides/metal.md"));
     let networks = guide.iter().find(|block| block.text.contains("router: true")).unwrap();
     let networks = format!("cluster: rack\nprovider: metal\n{}", networks.text);
@@ -77,7 +77,7 @@ fn an_installer_always_needs_consent() {
 
 #[test]
 fn discovery_lists_machines_in_the_order_of_their_requests() {
-    let (sandbox, link) = (Sandbox::new(PROGRAM), Link::new(0));
+    let (sandbox, link) = (Sandbox::new(muster_testkit::program!()), Link::new(0));
     link.plug_in();
     let inside = link.server.enter();
     let discovery = sandbox.start(&["metal", "discover", "--interface", "boot0", "--count", "2", "--json"]);

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 
-use muster_testkit::{figure, wait_for};
+use muster_testkit::{figure, program, wait_for};
 
 use super::*;
 
@@ -12,7 +12,7 @@ pub(crate) const OWN_DHCP: &str =
 
 /// Builds the images first, since the rack has no way out.
 pub(crate) fn with_file(file: &str, options: &str) -> Owner {
-    let sandbox = Sandbox::new(muster_testkit::stripped(PROGRAM, env!("CARGO_TARGET_TMPDIR"))).with_images();
+    let sandbox = Sandbox::new(muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR"))).with_images();
     sandbox.write("cluster.yaml", file);
     sandbox.start(&["image", "build", "--file", "cluster.yaml"]).wait_within(LONGEST).success();
     Owner::new(sandbox, options)
@@ -40,7 +40,7 @@ impl Owner {
 }
 
 #[test]
-#[ignore = "soak metal-slurm"]
+#[ignore = "soak metal"]
 fn slurm_runs_on_a_diskless_node_and_again_after_a_power_cut() {
     let file =
         include_str!("../../../../examples/metal/cluster.yaml").replace("ipmi://10.94.0.11", "redfish://10.94.0.11");
@@ -81,7 +81,7 @@ fn slurm_runs_on_a_diskless_node_and_again_after_a_power_cut() {
 }
 
 #[test]
-#[ignore = "soak metal-disk"]
+#[ignore = "soak metal"]
 fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repeated() {
     let file = format!("{HEAD}, {OWN_DHCP} }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "ipmi", ""));
     let owner = with_file(&file, "--machine secure,memory=2048,order=disk");
@@ -120,7 +120,7 @@ fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repea
 }
 
 #[test]
-#[ignore = "soak metal-diskless"]
+#[ignore = "soak metal"]
 fn a_diskless_node_takes_a_new_image_and_goes_back() {
     let file = |more: &str| {
         let settings = OWN_DHCP.replace("subnet: 10.93.0.0/16", "proxy: true");
@@ -152,7 +152,7 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
 }
 
 #[test]
-#[ignore = "soak metal-diskless"]
+#[ignore = "soak metal"]
 fn a_diskless_machine_is_installed_before_it_holds_data() {
     let file = |more: &str| {
         let hosts = host(1, "redfish", "");
@@ -178,7 +178,7 @@ fn a_diskless_machine_is_installed_before_it_holds_data() {
 }
 
 #[test]
-#[ignore = "soak metal-discovery"]
+#[ignore = "soak metal"]
 fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_boot() {
     let file = format!(
         "{HEAD}, {OWN_DHCP}, diskless: true, drivers: hello }}\ngroups: {{ web: {{ hosts: [{{ mac: '52:54:00:93:00:01' }}] }} }}"
@@ -218,7 +218,7 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
 }
 
 #[test]
-#[ignore = "soak metal-installer"]
+#[ignore = "soak metal"]
 fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file_is_valid() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "pykickstart", &["pykickstart"]);
     let files = "/usr/lib/debian-installer/images/12/amd64/text/debian-installer/amd64";

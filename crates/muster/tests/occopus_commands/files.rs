@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::new_sandbox;
-use muster_testkit::{Sandbox, Traces, require_nodes};
+use muster_testkit::{Sandbox, Traces, program, require_nodes};
 use serde_json::Value;
 
 const PLUGINS: [&str; 6] = ["ec2", "nova", "azure", "cloudsigma", "cloudbroker", "docker"];
@@ -76,7 +76,7 @@ const WORKER: &str = r#"
 #[test]
 fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let before = sandbox.traces();
     sandbox.write("nodes/node_definitions.yaml", WORKER);
     let file = sandbox.write("infra.yaml", MOVES);

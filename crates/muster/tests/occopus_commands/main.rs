@@ -9,8 +9,8 @@ mod links;
 mod scripts;
 mod table;
 
-use muster_testkit::Sandbox;
+use muster_testkit::{Sandbox, program};
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }

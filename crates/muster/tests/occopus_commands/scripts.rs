@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Postgres, Running, Sandbox, Traces, require_nodes};
+use muster_testkit::{Postgres, Running, Sandbox, Traces, program, require_nodes};
 
 const INFRA: &str = "infra_name: commands
 user_id: somebody
@@ -37,7 +37,7 @@ runcmd:
 
 fn run(script: &str) {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("infra.yaml", INFRA);
     sandbox.write("nodes/node_definitions.yaml", DEFINITIONS);
     sandbox.write("nodes/cloud_init.yaml", CLOUD_INIT);

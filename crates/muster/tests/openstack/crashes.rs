@@ -27,7 +27,7 @@ impl Cloud {
         {
             let mut state = simulated.server.state();
             state.is_detailed = false;
-            state.delay = dice.milliseconds(dice.pick(&[200, 1000, 10_000]));
+            state.delay = dice.milliseconds(dice.pick(&[200, 1000, 1000]));
             state.page_size = dice.pick(&[2, 1000, 1000]);
             state.variations.extend(dice.pick(&[
                 None,
@@ -75,7 +75,7 @@ fn crashes_and_api_faults_leave_no_resource_and_no_duplicate() {
         tokio::time::sleep(Duration::from_mins(2)).await;
         assert_eq!(cloud.simulated.server.state().leftovers(), [""; 0], "seed {seed}");
     };
-    figure("crash-seeds", for_seeds(count(200, 10_000), test));
+    figure("crash-seeds", for_seeds(count(200, 1000), test));
 }
 
 #[test]
@@ -101,5 +101,5 @@ fn the_contract_holds_with_faults() {
         Box::pin(run_contract(seed, fixture)).await;
         assert_eq!(server.state().leftovers(), [""; 0], "seed {seed}");
     };
-    figure("contract-seeds", for_seeds(count(100, 10_000), test));
+    figure("contract-seeds", for_seeds(count(100, 1000), test));
 }

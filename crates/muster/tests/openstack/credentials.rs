@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_http_api::Trust;
 use muster_provider::Tags;
-use muster_testkit::Sandbox;
+use muster_testkit::{Sandbox, program};
 use serde_json::{Value, json};
 
 use crate::server::{Fault, project};
@@ -159,7 +159,7 @@ async fn the_variables_choose_a_region_with_its_values_and_name_the_ca() {
 
 #[test]
 fn a_remote_operator_sends_the_password_of_the_controller_only_to_the_endpoint_of_its_entry() {
-    let (sandbox, file) = (Sandbox::new(env!("CARGO_BIN_EXE_muster")), tempfile::NamedTempFile::new().unwrap());
+    let (sandbox, file) = (Sandbox::new(program!()), tempfile::NamedTempFile::new().unwrap());
     let uploads = fs_err::canonicalize(sandbox.work()).unwrap().display().to_string();
     let sandbox = sandbox.with_variable("OCCOPUS_AUTH_DATA_PATH", file.path().display().to_string());
     let sandbox = sandbox.with_variable("MUSTER_FROM_ELSEWHERE", uploads);

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use muster_testkit::{Boot, CloudMachines, Inside, Output, Sandbox, count, python, stripped};
+use muster_testkit::{Boot, CloudMachines, Inside, Output, Sandbox, count, program, python, stripped};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -52,7 +52,7 @@ enum Api {
 }
 
 pub(crate) fn program() -> PathBuf {
-    stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR"))
+    stripped(program!(), env!("CARGO_TARGET_TMPDIR"))
 }
 
 impl Site {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use muster_cloud::{Access, Listing, NoAccess};
 use muster_provider::{Credentials, Documents, ImageContent, ImageContext, MachineRequest, OpenContext, Size, Tags};
 use muster_provider_plugin::{Plugin, PluginFactory};
-use muster_testkit::{Output, Sandbox};
+use muster_testkit::{Output, Sandbox, program};
 use muster_types::{ClientToken, NodeName, Redacted};
 
 const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins");
@@ -24,8 +24,7 @@ const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins");
 /// Its commands search `programs` first.
 fn sandbox_with(programs: &Path) -> Sandbox {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-    Sandbox::new(muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")))
-        .with_variable("PATH", path)
+    Sandbox::new(muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR"))).with_variable("PATH", path)
 }
 
 fn write_program(folder: &Path, name: &str, script: &str) -> PathBuf {

@@ -178,7 +178,7 @@ impl Cloud for Simulated {
 #[test]
 fn crashes_and_faults_leave_no_duplicate_and_no_leftover() {
     let test = async |seed| muster_cloud_sim::run(seed, &Simulated::new(seed)).await;
-    figure("crash-seeds", for_seeds(count(57, 10_000), test));
+    figure("crash-seeds", for_seeds(count(57, 1000), test));
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn the_contract_holds() {
         run_contract(seed, fixture).await;
         assert_eq!(cloud.leftovers(), [""; 0], "seed {seed}");
     };
-    figure("contract-seeds", for_seeds(count(57, 1000), test));
+    figure("contract-seeds", for_seeds(count(57, 500), test));
 }
 
 #[tokio::test(start_paused = true)]

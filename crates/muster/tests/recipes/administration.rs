@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, guide, require_nodes, wait_for};
+use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, guide, program, require_nodes, wait_for};
 
 const LIMIT: Duration = Duration::from_mins(45);
 
 pub(crate) fn running(file: &str) -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    let sandbox = Sandbox::new(program!()).with_images();
     sandbox.write("cluster.yaml", file);
     shell(&sandbox, "muster up").success();
     sandbox
@@ -239,7 +239,7 @@ fn with_required_roles(role: &str) -> String {
 
 #[test]
 fn the_baseline_combines_with_every_role_of_every_recipe() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let listed = sandbox.muster(&["recipe", "ls", "--json"]).success().json();
     let recipes = listed["recipes"].as_array().unwrap().iter().filter(|recipe| recipe["name"] != "baseline");
     assert!(recipes.clone().count() > 15);
@@ -268,7 +268,7 @@ fn the_baseline_combines_with_every_role_of_every_recipe() {
 fn virtual_machines_take_their_time_from_a_group_by_ntp_and_ptp() {
     require_nodes();
     let qemu = Qemu::unpacked();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images().with_variable("PATH", qemu.path());
+    let sandbox = Sandbox::new(program!()).with_images().with_variable("PATH", qemu.path());
     let file = "cluster: time\nprovider: qemu\nvars: { time_group: head, ptp: CARD }\ngroups:\n  \
                 head: { recipe: baseline, image: debian-12 }\n  other: { recipe: baseline, image: debian-12 }\n";
     sandbox.write("cluster.yaml", &file.replace("CARD", "lo"));

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use muster_testkit::kubernetes::{require_micromamba, with_programs};
 use muster_testkit::storage::unpacked;
-use muster_testkit::{Sandbox, figure, guide, require_nodes};
+use muster_testkit::{Sandbox, figure, guide, program, require_nodes};
 
 use crate::site::run_script;
 
 const LIMIT: Duration = Duration::from_hours(1);
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(program!()).with_images()
 }
 
 fn follow(name: &str) {
@@ -155,16 +155,37 @@ soak! {
     proxy: survives_failures("proxy"), follow("proxy");
 }
 
-#[test]
-#[ignore = "soak debian-13"]
-fn each_recipe_starts_on_debian_13() {
-    require_nodes();
-    let sandbox = with_kubernetes();
-    let mut recipes: Vec<_> =
-        fs_err::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../recipes")).unwrap().flatten().collect();
-    recipes.sort_by_key(fs_err::DirEntry::file_name);
-    for recipe in recipes.iter().filter_map(|entry| entry.file_name().into_string().ok()) {
-        sandbox.start(&["recipe", "test", &recipe, "--only=create", "--image=debian-13"]).wait_within(LIMIT).success();
-        figure("recipes", recipe);
+mod debian_13 {
+    use super::{LIMIT, new_sandbox, require_nodes, with_kubernetes};
+
+    fn starts(recipe: &str) {
+        require_nodes();
+        let sandbox = if recipe == "kubernetes" { with_kubernetes() } else { new_sandbox() };
+        sandbox.start(&["recipe", "test", recipe, "--only=create", "--image=debian-13"]).wait_within(LIMIT).success();
+    }
+
+    macro_rules! recipes {
+        ($($recipe:ident)*) => {
+            const TESTED: &[&str] = &[$(stringify!($recipe)),*];
+
+            $(#[test]
+            #[ignore = "soak debian-13"]
+            fn $recipe() {
+                starts(stringify!($recipe));
+            })*
+        };
+    }
+
+    recipes! {
+        balancer baseline cqueue dataavenue galaxy galera gislab gluster hello kubernetes logs
+        memcached monitoring nfs openvpn proxy rabbitmq registry slurm spark swarm
+    }
+
+    #[test]
+    fn no_recipe_is_left_out() {
+        for entry in fs_err::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../recipes")).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            assert!(TESTED.contains(&name.as_str()), "{name}");
+        }
     }
 }

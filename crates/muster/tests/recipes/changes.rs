@@ -1,6 +1,6 @@
 //! The scenarios `edit`, `remove` and `upgrade` pass sound recipes, and name the faults of others.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 use serde_json::Value;
 
 const SETTINGS: &str = r#"{% if vars.mode == "lossy" %}{{ fail("it would lose rows; keep the mode") }}{% endif %}
@@ -54,7 +54,7 @@ const CHANGES: [&str; 6] = ["recipe", "test", "shop", "--only=edit,remove,upgrad
 
 fn sandbox_with(current: &str, earlier: &str) -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     for (folder, recipe) in [("recipes/shop", current), ("old", earlier)] {
         sandbox.write(&format!("{folder}/recipe.yaml"), recipe);
         sandbox.write(&format!("{folder}/settings"), SETTINGS);

@@ -1,6 +1,6 @@
 //! Validators, checks of recipes, irreversible steps, and nodes that change together.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 const RECIPE: &str = r#"
 vars:
@@ -17,7 +17,7 @@ reload:
 const CHECK: &str = "[ ! -e /srv/answer ] || . /srv/answer\n";
 
 fn sandbox_with(recipe: &str) -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/app/recipe.yaml", recipe);
     sandbox.write("recipes/app/conf.j2", "{{ vars.text }} {{ vars.schema }}\n");
     sandbox.write("recipes/app/check.sh", CHECK);

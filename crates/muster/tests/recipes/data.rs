@@ -1,6 +1,6 @@
 //! The data that recipes declare: foreign data, protection, and the node that founds replicated data.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 const RECIPE: &str = r#"
 name: ledger
@@ -26,7 +26,7 @@ const PLAIN: &str = "cluster: ledger\ngroups: { book: { count: 2 } }\n";
 
 fn prepared_sandbox() -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/ledger/recipe.yaml", RECIPE);
     sandbox.write("recipes/ledger/settings", "");
     sandbox.write("plain.yaml", PLAIN);

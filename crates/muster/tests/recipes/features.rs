@@ -1,6 +1,6 @@
 //! Named values and features of recipes, and what a node does when they leave.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 const FEATURE: &str = r#"
 vars: { mode: { type: text, default: plain } }
@@ -34,7 +34,7 @@ features:
 "#;
 
 fn sandbox_with(recipe: &str) -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/app/recipe.yaml", recipe);
     sandbox.write("recipes/app/text", "{{ let.line }}\n");
     sandbox

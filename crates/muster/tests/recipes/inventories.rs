@@ -1,6 +1,6 @@
 //! Inventories with vaults, which the real Ansible encrypts and reads.
 
-use muster_testkit::{Sandbox, guide};
+use muster_testkit::{Sandbox, guide, program};
 
 /// The programs of the environment name the folder in which it was built, so they are written again.
 const PREPARE: &str = r#"
@@ -20,7 +20,7 @@ bin/ansible-vault encrypt_string --vault-password-file password --name ansible_h
 #[test]
 fn encrypted_settings_are_read_by_ansible_or_refused_by_name() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &["ansible-core==2.19.15"]);
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let run = |script: &str| {
         guide::shell(
             &sandbox,
@@ -50,7 +50,7 @@ fn encrypted_settings_are_read_by_ansible_or_refused_by_name() {
 
 #[test]
 fn a_table_has_one_message_for_each_mistake() {
-    let sandbox = muster_testkit::Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = muster_testkit::Sandbox::new(program!());
     let file = "cluster: rack\nprovider: metal\nmetal: { interface: boot0, subnet: 10.9.0.0/24 }\ngroups:\n  \
                 a: { hosts: { inventory: t.csv, group: a } }\n  \
                 b: { hosts: { inventory: ./t.csv, group: b, ignore: [spare] } }\n";

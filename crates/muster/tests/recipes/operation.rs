@@ -1,6 +1,6 @@
 //! What recipes do when nodes come, change and go: published values, `once`, hooks, turns, and the check of the cluster.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 /// All nodes write what happens into one log.
 const RECIPE: &str = r#"
@@ -37,7 +37,7 @@ const CLUSTER: &str =
     "cluster: ring\ngroups:\n  head: { recipe: ring/head }\n  m: { recipe: [ring/member, hello], count: 2..3 }\n";
 
 fn prepared_sandbox() -> Sandbox {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/ring/recipe.yaml", RECIPE);
     sandbox.write("recipes/ring/token.j2", "{{ published('head', 'token') }}\n");
     sandbox.write("recipes/ring/release.j2", "{{ vars.release }}\n");

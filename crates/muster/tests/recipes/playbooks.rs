@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use muster_testkit::Sandbox;
+use muster_testkit::{Sandbox, program};
 use serde_json::json;
 
 use crate::administration::{assert_says, running, shell};
@@ -113,7 +113,7 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
 
 #[test]
 fn the_files_of_flock_become_a_valid_cluster_file() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let hosts = "gate ansible_ssh_host=10.1.1.9\n[core]\ncore-01 ansible_ssh_host=10.1.1.1\ncore-02 ansible_ssh_host=10.1.1.2\n[db]\ncore-02\n";
     let networks = "networks: { bmc: 10.0.0.0, system: 10.1.0.0, compute: 10.1.1.0 }\nmasks:\n  system: 16\n  system: 16\nntps: [10.1.1.253]\n\
                     dhcp_masks: { compute: 255.255.255.0 }\nsysops:\n  - 10.1.1.254\nmaster: core-01\n";

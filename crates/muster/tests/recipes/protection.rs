@@ -1,13 +1,13 @@
 //! A machine with data stays protected whatever the file says later, until `keep: false` ends that.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 const STORE: &str = "{ data: { rows: { paths: /srv/rows } }, cloud_init: { runcmd: [mkdir /srv/rows] } }";
 const WITH_FILE: &str = "data: { rows: { paths: /srv/rows } }\nfiles: { /etc/store: { source: settings } }\n";
 
 fn sandbox_with(recipe: &str) -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     sandbox.write("recipes/store/recipe.yaml", recipe);
     sandbox.write("recipes/store/settings", "");
     sandbox

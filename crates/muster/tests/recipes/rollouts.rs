@@ -1,12 +1,12 @@
 //! What a rollout watches and holds back besides the edited nodes: services, dependent groups and removals.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 use super::checks::{assert_up_fails, shell};
 
 fn sandbox() -> Sandbox {
     require_nodes();
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }
 
 fn describe(sandbox: &Sandbox, groups: &str, services: &str) {

@@ -1,6 +1,6 @@
 //! The proxy, monitoring and Galaxy, alone and in `examples/site.yaml`, and the ports that plans name.
 
-use muster_testkit::{Qemu, Sandbox, guide, require_nodes};
+use muster_testkit::{Qemu, Sandbox, guide, program, require_nodes};
 use serde_json::json;
 
 use super::administration::{assert_says, shell};
@@ -12,7 +12,7 @@ const GUARDED: &str = "proxy/backend, monitoring/server";
 
 fn new_sandbox() -> Sandbox {
     require_nodes();
-    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(program!()).with_images()
 }
 
 fn write_monitor(sandbox: &Sandbox, vars: &str, recipes: &str) {
@@ -70,7 +70,7 @@ fn settings_that_would_leave_a_port_open_or_an_alert_unsent_are_refused() {
 
 #[test]
 fn galaxy_refuses_to_start_with_the_datasets_of_a_volume_but_without_their_database() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let file = "cluster: lab\nprovider: qemu\ngroups: { galaxy: { recipe: galaxy/server } }\n\
                 volumes: { data: { node: galaxy-1, size: 1G, mount: /srv/galaxy } }\n";
     sandbox.write("cluster.yaml", file);
@@ -85,7 +85,7 @@ fn galaxy_refuses_to_start_with_the_datasets_of_a_volume_but_without_their_datab
 
 #[test]
 fn the_plan_names_the_ports_of_exported_volumes() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let file = "cluster: lab\nprovider: qemu\ngroups: { store: {}, compute: {}, other: {} }\n\
                 volumes: { data: { node: store-1, size: 1G, mount: /srv/data, export: [compute] } }\n";
     sandbox.write("cluster.yaml", file);

@@ -1,6 +1,6 @@
 //! The operating systems that recipes support, and their values for each.
 
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 const RECIPE: &str = r#"
 name: greeter
@@ -13,7 +13,7 @@ files: { "{{ system.folder }}/word": { template: word.j2 } }
 
 fn prepared_sandbox(image: &str) -> Sandbox {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    let sandbox = Sandbox::new(program!()).with_images();
     sandbox.write("recipes/greeter/recipe.yaml", RECIPE);
     sandbox.write("recipes/greeter/word.j2", "{{ system.word }}");
     sandbox.write("cluster.yaml", &format!("cluster: demo\ngroups: {{ n: {{ recipe: greeter, image: {image} }} }}\n"));

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use muster_testkit::guide::shell;
-use muster_testkit::{HttpMock, Sandbox, count, require_nodes, wait_for};
+use muster_testkit::{HttpMock, Sandbox, count, program, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 /// Includes the build of an image.
 const LIMIT: Duration = Duration::from_mins(10);
 
 fn new_sandbox() -> Sandbox {
-    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(program!())
 }
 
 fn output(sandbox: &Sandbox, commands: &str) -> String {

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use muster_testkit::{Output, PATIENCE, Running, free_port, wait_for};
+use muster_testkit::{Output, PATIENCE, Running, free_port, program, wait_for};
 use nix::sys::signal::Signal;
 
 /// Extracted by `cargo xtask setup`.
@@ -26,7 +26,7 @@ impl Program {
     pub(crate) fn path(self) -> &'static str {
         match self {
             Self::Real => REAL,
-            Self::Ours => env!("CARGO_BIN_EXE_muster"),
+            Self::Ours => program!(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The recipe `gislab`: a cluster whose members are Muster's own agents with the event handlers of GIS.lab.
 
 use muster_testkit::PATIENCE;
-use muster_testkit::{Output, Sandbox, Traces, guide, require_nodes, wait_for};
+use muster_testkit::{Output, Sandbox, Traces, guide, program, require_nodes, wait_for};
 
 const CLUSTER: &str = "cluster: lab
 vars:
@@ -30,7 +30,7 @@ const WORKERS: &str = "wc -l < /etc/gislab/workers";
 #[test]
 fn machines_follow_the_events_of_gis_lab() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     let before = sandbox.traces();
     sandbox.write("cluster.yaml", CLUSTER);
     sandbox.muster(&["up", "--yes"]).success();
@@ -77,6 +77,6 @@ fn machines_follow_the_events_of_gis_lab() {
 #[test]
 fn the_commands_of_the_guide_work() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    let sandbox = Sandbox::new(program!()).with_images();
     guide::run(&sandbox, include_str!("../../../../docs/guides/serf.md"));
 }

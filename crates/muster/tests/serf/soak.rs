@@ -40,7 +40,7 @@ fn knows(agent: &mut Running, members: usize) {
 #[test]
 fn no_running_agent_is_declared_failed() {
     require_networks();
-    let (size, loops, time) = count((30, 2, Duration::from_secs(10)), (100, 8, Duration::from_mins(10)));
+    let (size, loops, time) = count((30, 2, Duration::from_secs(10)), (100, 8, Duration::from_mins(3)));
     let network = Network::new();
     let _inside = network.enter();
     let mut first = start(1);

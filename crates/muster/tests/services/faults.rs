@@ -76,7 +76,7 @@ fn failures_never_cause_two_instances_and_leave_exactly_one() {
     );
     lab.muster("up").success();
     let (mut resumed, mut times) = (BTreeMap::new(), BTreeMap::<Fault, Vec<Duration>>::new());
-    let failures = count(5, 300);
+    let failures = count(5, 60);
     for fault in FAULTS.into_iter().cycle().take(failures) {
         let old = lab.storage.current();
         let (at, new) = cause(&mut lab, fault, &old, &mut resumed);

@@ -18,7 +18,7 @@ mod types;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::services::{NodeProcesses, Storage};
-use muster_testkit::{Output, Running, Sandbox, require_nodes, wait_for};
+use muster_testkit::{Output, Running, Sandbox, program, require_nodes, wait_for};
 use serde_json::Value;
 
 /// `perl /shared/app NAME SECONDS` notes its start, its stop signal and its end, which takes that long.
@@ -36,7 +36,7 @@ struct Lab {
 impl Lab {
     fn new() -> Self {
         require_nodes();
-        Self::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")))
+        Self::of(Sandbox::new(program!()))
     }
 
     fn of(sandbox: Sandbox) -> Self {

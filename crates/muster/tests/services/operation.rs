@@ -136,7 +136,7 @@ fn two_nodes_that_prefer_availability_take_over_from_each_other() {
 
 #[test]
 fn mistakes_in_definitions_are_reported_with_their_place() {
-    let lab = Lab::of(muster_testkit::Sandbox::new(env!("CARGO_BIN_EXE_muster")));
+    let lab = Lab::of(muster_testkit::Sandbox::new(muster_testkit::program!()));
     for (sections, message) in [
         ("services: { a: { user: x } }", "exactly one of"),
         ("services: { a: { unit: x, user: x } }", "`user` does not apply"),

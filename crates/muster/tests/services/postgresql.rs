@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{Sandbox, count, figure, guide, require_nodes, skipped, wait_for};
+use muster_testkit::{Sandbox, count, figure, guide, program, require_nodes, skipped, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::Lab;
@@ -104,7 +104,7 @@ fn no_row_is_lost_and_no_two_servers_run() {
         samples
     });
     let before = lab.crash_recoveries();
-    install(env!("CARGO_BIN_EXE_muster"), &program);
+    install(program!(), &program);
     let old = lab.node_of("db");
     lab.run("muster upgrade");
     assert_ne!(lab.node_of("db"), old);
@@ -134,5 +134,5 @@ fn no_row_is_lost_and_no_two_servers_run() {
 #[ignore = "soak postgresql"]
 fn the_guide_works_with_this_version_alone() {
     require_nodes();
-    guide::run(&Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images(), GUIDE);
+    guide::run(&Sandbox::new(program!()).with_images(), GUIDE);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::partial::RESOURCE;
@@ -12,7 +12,7 @@ use crate::{Lab, assert_says};
 #[test]
 fn a_reboot_by_systemd_waits_for_a_stop_that_takes_longer_than_the_lease() {
     require_nodes();
-    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     let services = "failover: { lease: 4s }
 services:
   store: { command: [perl, /shared/app, store, '0'], check: { command: test -e /run/store } }

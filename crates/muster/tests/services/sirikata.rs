@@ -2,13 +2,13 @@
 
 use std::os::unix::process::CommandExt as _;
 
-use muster_testkit::{Running, Sandbox, SshHosts, stripped};
+use muster_testkit::{Running, Sandbox, SshHosts, program, stripped};
 
 use crate::assert_says;
 
 #[test]
 fn an_adhoc_cluster_runs_services() {
-    let program = stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR"));
+    let program = stripped(program!(), env!("CARGO_TARGET_TMPDIR"));
     let hosts = SshHosts::with_program(3, &program);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(program).with_variable("MUSTER_SSH_CONFIG", hosts.config().display().to_string());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{Sandbox, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes};
 
 use crate::{Lab, assert_says};
 
@@ -65,7 +65,7 @@ fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
 #[ignore = "soak services"]
 fn a_unit_runs_on_one_node_with_its_token() {
     require_nodes();
-    let mut lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let mut lab = Lab::of(Sandbox::new(program!()).with_images());
     let unit = r#"{ /etc/systemd/system/writer.service: "[Service]\nExecStart=/shared/writer\nRestart=always\n" }"#;
     let group = format!("count: 3, image: debian-12, files: {unit}");
     lab.describe(&group, "local: { init: systemd }\nservices: { writer: { unit: writer } }");
@@ -90,7 +90,7 @@ fn a_unit_runs_on_one_node_with_its_token() {
 #[ignore = "soak services"]
 fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() {
     require_nodes();
-    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     let options = r#"{ /etc/default/haproxy: "EXTRAOPTS='-f /etc/haproxy/conf.d'" }"#;
     let group = format!("count: 3, image: debian-12, recipe: engine, files: {options}");
     let recipe = "name: engine\npackages: [docker.io, haproxy, busybox-static]\ndisks: [/var/lib/docker]";
@@ -140,7 +140,7 @@ fn a_container_is_started_with_its_settings_and_removed_at_its_end() {
 #[test]
 fn the_parts_of_a_unit_stop_with_it_and_cannot_start_on_a_standby_node() {
     require_nodes();
-    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     let group = r#"count: 2, image: debian-12, files: {
       /etc/systemd/system/mail.service: "[Unit]\nWants=mail@in.service\n[Service]\nType=oneshot\nExecStart=true\nRemainAfterExit=yes\n",
       /etc/systemd/system/mail@.service: "[Unit]\nPartOf=mail.service\nBefore=mail.service\n[Service]\nKillMode=mixed\nExecStart=perl /shared/app %i 2\n" }"#;
@@ -166,14 +166,14 @@ fn the_parts_of_a_unit_stop_with_it_and_cannot_start_on_a_standby_node() {
 #[ignore = "soak services"]
 fn copies_are_reached_through_haproxy_and_dns_as_the_guide_says() {
     require_nodes();
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    let sandbox = Sandbox::new(program!()).with_images();
     muster_testkit::guide::run(&sandbox, include_str!("../../../../docs/guides/balancer.md"));
 }
 
 #[test]
 fn a_unit_has_not_stopped_while_processes_are_left_or_after_its_stop_command_has_failed() {
     require_nodes();
-    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     let group = r#"count: 2, image: debian-12, files: {
       /etc/systemd/system/jobs.service: "[Service]\nKillMode=process\nExecStart=sh -c 'perl /shared/app job 1 & wait'\n",
       /etc/systemd/system/disk.service: "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=touch /run/disk\nExecStop=test ! -e /run/busy\n" }"#;
@@ -196,7 +196,7 @@ fn a_unit_has_not_stopped_while_processes_are_left_or_after_its_stop_command_has
 #[test]
 fn units_that_only_the_service_needs_stop_with_it_and_shared_ones_keep_running() {
     require_nodes();
-    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     let group = r#"count: 2, image: debian-12, files: {
       /etc/systemd/system/shop.service: "[Unit]\nWants=queue.service cache.service network-online.target\n[Service]\nExecStart=sleep 9999\n",
       /etc/systemd/system/queue.service: "[Service]\nKillMode=mixed\nExecStart=perl /shared/app queue 1\n",

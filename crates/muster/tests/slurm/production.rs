@@ -1,6 +1,6 @@
 //! The settings for production on sandbox nodes: resources, shared folders, users, health checks, and the loss of the head.
 
-use muster_testkit::{Output, PATIENCE, Sandbox, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, program, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
 use crate::{COLD_TIMEOUT, new_sandbox, require_debian_nodes};
@@ -45,7 +45,7 @@ pub(super) fn assert_says(output: &Output, words: &str) {
 
 #[test]
 fn settings_that_cannot_work_are_refused() {
-    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let sandbox = Sandbox::new(program!());
     assert!(GROUP.lines().count() <= 30);
     sandbox.write("cluster.yaml", GROUP);
     sandbox.muster(&["validate"]).success();

@@ -1,6 +1,6 @@
 //! A cluster of the released program gets today's recipe while it still has the released agents.
 
-use muster_testkit::{PATIENCE, Sandbox, install_released, replace_program, stripped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, install_released, program, replace_program, stripped, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
 use crate::production::{SSH, as_student, assert_says, up, with_directory};
@@ -35,7 +35,7 @@ fn research_jobs_and_logins_outlast_the_upgrade_of_muster() {
     as_student(&sandbox, "head-1", jobs).success();
     wait_until_printed(&sandbox, "squeue -h -j 1 -o %T", "RUNNING");
 
-    replace_program(&stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")), &program);
+    replace_program(&stripped(program!(), env!("CARGO_TARGET_TMPDIR")), &program);
     as_root(&sandbox, "head-1", &format!("for path in {LOGIN_FILES}; do mount -o bind,ro $path $path; done")).success();
     assert_ne!(up(&sandbox, &file).code, 0);
     as_root(&sandbox, "head-1", "grep read.sh /usr/local/sbin/slurm-check && systemctl restart sssd").success();

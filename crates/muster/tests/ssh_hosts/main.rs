@@ -33,5 +33,5 @@ use std::path::PathBuf;
 
 /// The program as it is sent to hosts: a debug build has most of its bytes for debuggers.
 fn program() -> PathBuf {
-    muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR"))
+    muster_testkit::stripped(muster_testkit::program!(), env!("CARGO_TARGET_TMPDIR"))
 }

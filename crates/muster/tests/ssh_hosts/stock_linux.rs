@@ -1,5 +1,7 @@
 //! An ordinary user on Debian 13 as it is installed: only cgroup v2, swap and logind. Only the soak runs this.
 
+mod security_modules;
+
 use std::process::Command;
 use std::time::Duration;
 
@@ -101,9 +103,7 @@ fn clusters_survive_a_log_out_and_are_shut_down_with_the_machine() {
         assert_eq!(machine.run("muster exec n-1 -- systemctl is-system-running"), "running\n");
         machine.run("env -u XDG_RUNTIME_DIR muster service status clock");
 
-        let boot =
-            machine.run("cat /proc/sys/kernel/random/boot_id; sudo systemd-run -q --on-active=1 systemctl reboot");
-        machine.wait_for(&format!("! grep -q {} /proc/sys/kernel/random/boot_id", boot.trim()));
+        machine.reboot();
         machine.run("muster up units.yaml --yes; sudo muster start limited");
         machine.run("muster exec n-1 -- ls /srv/stopped; sudo muster exec n-1 -- ls /srv/stopped");
         machine.wait_for("muster service status clock");

@@ -1,5 +1,7 @@
 //! A virtual machine as host, with its own kernel and a real boot. It takes minutes, so only the soak runs it.
 
+mod arm64;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -53,6 +55,11 @@ impl VirtualMachine {
     #[track_caller]
     pub(crate) fn run(&self, script: &str) -> String {
         self.log_in(&format!("set -e; {script}")).success().stdout
+    }
+
+    pub(crate) fn reboot(&self) {
+        let boot = self.run("cat /proc/sys/kernel/random/boot_id; sudo systemd-run -q --on-active=1 systemctl reboot");
+        self.wait_for(&format!("! grep -q {} /proc/sys/kernel/random/boot_id", boot.trim()));
     }
 
     /// Repeats a script until it succeeds.

@@ -30,6 +30,6 @@ runcmd:
   - systemctl unmask systemd-networkd systemd-networkd.socket
   - systemctl enable --now systemd-networkd ssh
 END
-exec "$qemu" -m 768 -nodefaults -display none -serial file:console.log -device virtio-rng-pci \
+exec "$qemu" -m 768 -nodefaults -display none -serial file:console.log -device virtio-rng-pci -smbios type=1,sku=emulated \
     -drive "file=$disk,if=virtio,snapshot=on" -drive file=fat:seed,file.label=cidata,if=virtio,format=raw,readonly=on \
     -netdev user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:2222-:22 -device virtio-net-pci,netdev=net,romfile= "$@"

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use muster_testkit::{Qemu, Sandbox, require_nodes, wait_for};
+use muster_testkit::{Qemu, Sandbox, program, require_nodes, wait_for};
 use serde_json::{Value, json};
 
 use crate::{PATIENCE, assert_says, condition, muster, tunnel};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 const GROUPS: &str = "cluster: lab
 groups:
   gate: {}
@@ -17,7 +16,7 @@ groups:
 #[test]
 fn running_nodes_move_into_a_vpn_and_out_of_it() {
     require_nodes();
-    let sandbox = Sandbox::new(PROGRAM);
+    let sandbox = Sandbox::new(program!());
     let sh = |node, script| sandbox.muster(&["exec", node, "--", "sh", "-ec", script]).success().stdout;
     let apply = |vpn: &str| {
         sandbox.write("cluster.yaml", &format!("{GROUPS}{vpn}\n"));
@@ -52,7 +51,7 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
 
 #[test]
 fn mistakes_in_the_section_are_named() {
-    let sandbox = Sandbox::new(PROGRAM);
+    let sandbox = Sandbox::new(program!());
     for (rest, expected) in [
         ("vpn: { hub: gat }", "there is no group `gat`"),
         ("vpn: { hub: web }", "must have one or two nodes"),

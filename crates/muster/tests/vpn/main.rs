@@ -8,11 +8,12 @@ mod faults;
 mod local;
 mod scripts;
 mod sites;
+mod upgrade;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Inside, NatSites, Output, Sandbox, wait_for};
+use muster_testkit::{Inside, NatSites, Output, Sandbox, program, wait_for};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_mins(4);
@@ -22,7 +23,7 @@ const STATE: &str = "ip -br link | cut -d' ' -f1; ip route show table all | grep
                      pgrep -r R,S,D -af '[v]pn-tunnel|[m]achine-agent' || :";
 
 fn program() -> PathBuf {
-    muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR"))
+    muster_testkit::stripped(program!(), env!("CARGO_TARGET_TMPDIR"))
 }
 
 /// Sites with a sandbox for the cluster `lab`.

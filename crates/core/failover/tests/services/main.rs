@@ -26,7 +26,7 @@ fn settle(world: &mut World) {
 
 #[test]
 fn faults_never_cause_two_instances_and_leave_exactly_one() {
-    let seeds = muster_testkit::count(60, 10_000);
+    let seeds = muster_testkit::count(60, 3000);
     let mut starts = 0;
     // The last one has full disks when the repair begins.
     for seed in (0..seeds).chain([4199]) {

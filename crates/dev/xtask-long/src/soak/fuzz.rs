@@ -35,8 +35,8 @@ const TARGETS: [Target; 10] = [
 
 /// Each uses one CPU.
 pub(super) const TARGETS_AT_ONCE: usize = 2;
-/// The total time of all targets.
-const SECONDS: usize = 600;
+/// The time of each target.
+const SECONDS: usize = 300;
 /// Longest input, and the limits for its processing time and memory.
 const INPUT_BYTES_MAX: usize = 8 << 10;
 const INPUT_SECONDS_MAX: usize = 5;
@@ -104,7 +104,7 @@ fn start(target: &Target, program: &Path, folder: &Path) -> Result<Child> {
     }
     let log = fs_err::File::create(folder.join("log"))?;
     let options = [
-        format!("-max_total_time={}", SECONDS * TARGETS_AT_ONCE / TARGETS.len()),
+        format!("-max_total_time={SECONDS}"),
         format!("-max_len={INPUT_BYTES_MAX}"),
         format!("-timeout={INPUT_SECONDS_MAX}"),
         format!("-rss_limit_mb={MEMORY_MIB_MAX}"),

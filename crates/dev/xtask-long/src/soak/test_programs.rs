@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use muster_dist::Architecture;
 use serde_json::Value;
 use xtask::out::say;
 use xtask::setup;
@@ -13,6 +14,7 @@ use xtask::soaks::Tests;
 use xtask::soaks::record::Outcome;
 
 use super::{Part, released};
+use crate::{bench, dist};
 
 /// The prefixes that `figure` and `skipped` of `muster_testkit` print.
 const FIGURE: &str = "figure: ";
@@ -26,11 +28,18 @@ struct TestProgram {
     crate_folder: PathBuf,
 }
 
-pub(super) fn parts(tests: &Tests) -> Result<Vec<Part>> {
+/// `released` is the commit whose program the tests get besides today's.
+pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> {
     if !tests.packages.is_empty() {
         setup::install(tests.packages)?;
     }
-    let released = tests.released.map(released::build).transpose()?.map(|released| released.program);
+    let mut variables = vec![("MUSTER_TEST_PROGRAM", bench::build()?)];
+    if let Some(commit) = released {
+        variables.push(("MUSTER_TEST_RELEASED", released::build(commit)?.program));
+    }
+    if tests.needs_arm64 {
+        variables.push(("MUSTER_TEST_ARM64", dist::cross_build(Architecture::named("arm64")?)?));
+    }
 
     let mut build = cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]);
     build.args(tests.build.split(' '));
@@ -41,8 +50,8 @@ pub(super) fn parts(tests: &Tests) -> Result<Vec<Part>> {
         for test in listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned) {
             let name = format!("{} {test}", program.name);
             let program = program.clone();
-            let released = released.clone();
-            parts.push(Part { name, run: Box::new(move |figures| program.run(&test, released.as_deref(), figures)) });
+            let variables = variables.clone();
+            parts.push(Part { name, run: Box::new(move |figures| program.run(&test, &variables, figures)) });
         }
     }
 
@@ -75,9 +84,9 @@ impl TestProgram {
         program
     }
 
-    fn run(&self, test: &str, released: Option<&Path>, figures: &mut Vec<String>) -> Result<Outcome> {
+    fn run(&self, test: &str, variables: &[(&str, PathBuf)], figures: &mut Vec<String>) -> Result<Outcome> {
         let mut program = self.command(&["--exact", test]);
-        program.envs(released.map(|path| ("MUSTER_TEST_RELEASED", path)));
+        program.envs(variables.iter().cloned());
         watch(program, figures)
     }
 }
@@ -97,7 +106,10 @@ fn watch(mut test: Command, figures: &mut Vec<String>) -> Result<Outcome> {
         // The harness may have written the beginning of the line.
         figures.extend(line.split_once(FIGURE).map(|(_, figure)| figure.trim().to_owned()));
         has_run |= line.starts_with("test result: ok. 1 passed");
-        is_skipped |= line.starts_with(SKIPPED);
+        if let Some(reason) = line.strip_prefix(SKIPPED) {
+            is_skipped = true;
+            figures.push(format!("reason {reason}"));
+        }
     }
 
     let status = child.wait().context("cannot wait for the test")?;
@@ -122,7 +134,8 @@ mod tests {
             let test = command("sh", &["-c", &format!("echo 'test kill ... figure: kills 46/50'; {script}")]);
             let mut figures = Vec::new();
             assert_eq!(watch(test, &mut figures).unwrap(), outcome, "{script}");
-            assert_eq!(figures, ["kills 46/50"]);
+            assert_eq!(figures[0], "kills 46/50");
+            assert_eq!(figures[1..] == ["reason it needs root"], outcome == Outcome::CouldNotRun);
         }
     }
 }

@@ -7,10 +7,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use xtask::out::say;
+use xtask::soaks::Tests;
 use xtask::soaks::record::Outcome;
 
 use super::released::{self, Released};
-use super::{Part, program};
+use super::{Part, test_programs};
 use crate::soak::upgrade::place::{Installation, UpgradeSetup};
 
 /// The latest release: clusters that it created must remain usable.
@@ -28,15 +29,17 @@ const PARTS: [(&str, Option<Installation>); 3] =
 
 pub(super) fn parts(commit: Option<&str>) -> Result<Vec<Part>> {
     muster_testkit::require_nodes();
-    let released = released::build(commit.unwrap_or(COMMIT))?;
-    let today = program()?;
+    let commit = commit.unwrap_or(COMMIT);
+    let released = released::build(commit)?;
+    let today = crate::bench::build()?;
 
     let parts = PARTS.into_iter().map(|(name, installation)| {
         let released = released.clone();
         let today = today.clone();
         Part { name: name.to_owned(), run: Box::new(move |figures| run(&released, &today, installation, figures)) }
     });
-    Ok(parts.collect())
+    let on_hosts = Tests::new("--workspace --test vpn", &["upgrade::"]).with_packages(&["jq"]);
+    Ok(parts.chain(test_programs::parts(&on_hosts, Some(commit))?).collect())
 }
 
 fn run(

@@ -225,6 +225,9 @@ const LIBVIRT: Need = Need {
     why: "runs the machines of the plug-in for libvirt",
 };
 
+/// It uses the libraries of the emulator for x86-64.
+const QEMU_ARM: Need = Need { program: "qemu-system-aarch64", package: "qemu-system-arm", why: "emulates arm64" };
+
 /// Folders for programs and libraries in packages, below `usr`.
 const UNPACKED: [&str; 6] = ["bin", "../bin", "sbin", "lib/openssh", "lib/x86_64-linux-gnu", "lib/aarch64-linux-gnu"];
 
@@ -238,7 +241,7 @@ pub(super) fn missing_for_tests(areas: &[Area]) -> Vec<Missing> {
 }
 
 pub(super) fn missing_for_soaks() -> Vec<Missing> {
-    to_unpack(&LIBVIRT).into_iter().collect()
+    [&LIBVIRT, &QEMU_ARM].into_iter().filter_map(to_unpack).collect()
 }
 
 pub(super) fn missing_for_lints() -> [Option<Missing>; 2] {

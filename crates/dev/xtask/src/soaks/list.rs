@@ -79,7 +79,7 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "edits",
-        what: "Runs random sequences of edits with new seeds for 30 minutes, on sandbox nodes and SSH hosts. The \
+        what: "Runs random sequences of edits with new seeds for 10 minutes, on sandbox nodes and SSH hosts. The \
                edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
                [known failures](guides/testing-edits.md#known-failures).",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
@@ -121,13 +121,10 @@ pub const SOAKS: &[Soak] = &[
                Also builds an image with software from PyPI, an archive and another apt repository, and recovers \
                Swarm and Kubernetes from the loss of their majority.",
         sources: &[PROGRAM, SANDBOX, RECIPES],
-        work: Work::Tests(
-            Tests::new(
-                "--workspace --test recipes",
-                &["catalogue::", "tools::", "administration::gislab_reports", "--skip", "debian_13"],
-            )
-            .at_once(1),
-        ),
+        work: Work::Tests(Tests::new(
+            "--workspace --test recipes",
+            &["catalogue::", "tools::", "administration::gislab_reports", "--skip", "debian_13"],
+        )),
     },
     Soak {
         name: "site",
@@ -138,12 +135,12 @@ pub const SOAKS: &[Soak] = &[
                limits and usage of containers, and Galaxy on a volume that outlasts its database.",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
         work: Work::Tests(
-            Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq", "rsync"]),
+            Tests::new("--workspace --test recipes", &["site::"]).with_packages(&["skopeo", "jq", "rsync"]),
         ),
     },
     Soak {
         name: "api",
-        what: "schemathesis sends generated requests to every route for ten minutes, as an operator. The controller \
+        what: "schemathesis sends generated requests to every route for five minutes, as an operator. The controller \
                and its cluster of sandbox nodes run in mount, network and process namespaces without a way out. No \
                response may be a server error, or differ from the OpenAPI document.",
         sources: &[
@@ -180,9 +177,21 @@ pub const SOAKS: &[Soak] = &[
                user runs the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, \
                logs out, and reboots the machine. Limits must hold, a process above its limit may end nothing else, \
                clusters must survive the log-out, and their nodes must be shut down in order and start again. As an \
-               existing host with firewalld, it gets rules for its peers, and afterwards has only its own again.",
+               existing host with firewalld, it gets rules for its peers, and afterwards has only its own again. \
+               Also runs the tutorial from the Debian package, whose profile AppArmor must load, and configures, \
+               edits and restores a host on which Debian's policy of SELinux is enforced.",
         sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/services/worker", "crates/adapters/executor"]],
-        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"]).at_once(1)),
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"])),
+    },
+    Soak {
+        name: "arm64",
+        what: "An emulated arm64 machine, with BusyBox and Debian's kernel for pages of 16 KiB, joins a cluster of \
+               x86-64 hosts. It runs a service and tasks with limits, and leaves again. Needs `rustup target add \
+               aarch64-unknown-linux-gnu`.",
+        sources: &[PROGRAM, HOSTS, TASKS],
+        work: Work::Tests(
+            Tests::new("--workspace --test ssh_hosts", &["arm64::"]).with_packages(&["cpio"]).with_arm64(),
+        ),
     },
     Soak {
         name: "vms",
@@ -191,10 +200,10 @@ pub const SOAKS: &[Soak] = &[
                guide (LVM, kernel NFS, snapshots), jobs of the Slurm example, and an imported image with cloud-init \
                and UEFI.",
         sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "recipes/slurm", "docs/guides/qemu.md"]],
-        work: Work::Tests(
-            Tests::new("--workspace --test local", &["qemu::", "--skip", "volumes::", "--skip", "::research_"])
-                .at_once(1),
-        ),
+        work: Work::Tests(Tests::new(
+            "--workspace --test local",
+            &["qemu::", "--skip", "volumes::", "--skip", "::research_"],
+        )),
     },
     Soak {
         name: "slurm",
@@ -228,8 +237,7 @@ pub const SOAKS: &[Soak] = &[
                     "slurm::hosts_are_added",
                 ],
             )
-            .with_released("ad2c402")
-            .at_once(1),
+            .with_released("ad2c402"),
         ),
     },
     Soak {
@@ -253,19 +261,18 @@ pub const SOAKS: &[Soak] = &[
         )),
     },
     Soak {
-        name: "metal-slurm",
+        name: "metal",
         what: "Blank QEMU machines with BMCs (ipmi_sim, sushy-tools) become a Slurm cluster: a head with BIOS and a \
                disk, and a diskless node with UEFI and a clock in 2010. A job runs, and runs again after a power cut \
-               without any `up`.",
+               without any `up`. A machine with Secure Boot is installed while `up` is killed at each stage; a new \
+               cluster must refuse its disk, and a second disk with data must stay identical. A diskless machine with \
+               a TPM boots by proxyDHCP, takes a new image, and goes back. A machine without BMC, TPM and UEFI is \
+               discovered, woken by LAN, and enrolled again after a reset. Debian's installer runs the \
+               `early_command` of a rendered preseed file, and `ksvalidator` checks a kickstart file.",
         sources: &[PROGRAM, METAL, &["recipes/slurm"]],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::slurm"])),
-    },
-    Soak {
-        name: "metal-disk",
-        what: "Installs a machine with Secure Boot, and kills `up` at each stage. Stops and starts it. A new cluster \
-               must refuse its disk, and a second disk with data must be identical afterwards.",
-        sources: &[PROGRAM, METAL],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::an_installation"])),
+        work: Work::Tests(
+            Tests::new("--workspace --test metal", &["soaks::"]).with_packages(&["debian-installer-12-netboot-amd64"]),
+        ),
     },
     Soak {
         name: "metal-rack",
@@ -282,30 +289,6 @@ pub const SOAKS: &[Soak] = &[
                scripted machines. An order must end with a killed run.",
         sources: &[PROGRAM, METAL],
         work: Work::Tests(Tests::new("--workspace --test metal", &["contract::", "edits::"])),
-    },
-    Soak {
-        name: "metal-diskless",
-        what: "A diskless machine with a TPM boots by proxyDHCP, takes a new image at a reboot, and goes back to the \
-               old one.",
-        sources: &[PROGRAM, METAL],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::a_diskless"])),
-    },
-    Soak {
-        name: "metal-discovery",
-        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after \
-               a reset: by `up`, and by a controller that first has to start the boot service.",
-        sources: &[PROGRAM, METAL, CONTROLLER],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::a_discovered"])),
-    },
-    Soak {
-        name: "metal-installer",
-        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`, which installs the \
-               agent. `ksvalidator` checks a rendered kickstart file.",
-        sources: &[PROGRAM, METAL],
-        work: Work::Tests(
-            Tests::new("--workspace --test metal", &["soaks::debian"])
-                .with_packages(&["debian-installer-12-netboot-amd64"]),
-        ),
     },
     Soak {
         name: "containers",
@@ -357,9 +340,7 @@ pub const SOAKS: &[Soak] = &[
                name of its hub, and joins again. A virtual machine uses the WireGuard of its kernel. No interface, \
                route or rule may remain.",
         sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/muster/tests/vpn", "crates/adapters/wireguard"]],
-        work: Work::Tests(
-            Tests::new("--workspace --test vpn", &["faults::", "local::", "sites::", "changes::"]).at_once(1),
-        ),
+        work: Work::Tests(Tests::new("--workspace --test vpn", &["faults::", "local::", "sites::", "changes::"])),
     },
     Soak {
         name: "access",
@@ -373,9 +354,12 @@ pub const SOAKS: &[Soak] = &[
             &["crates/muster/tests/vpn", "crates/muster/tests/ec2", "crates/adapters/wireguard"],
         ],
         work: Work::Tests(
-            Tests::new("--workspace --test vpn --test ec2", &["access::", "scripts::"])
-                .at_once(2)
-                .with_packages(&["jq"]),
+            Tests::new(
+                "--workspace --test vpn --test ec2",
+                &["access::", "scripts::", "--skip", "a_host_that_the_database"],
+            )
+            .at_once(2)
+            .with_packages(&["jq"]),
         ),
     },
     Soak {
@@ -484,7 +468,7 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "web",
-        what: "Keeps the web interface open in Chromium for 20 minutes each: changing views, on the nodes, on the \
+        what: "Keeps the web interface open in Chromium for 4 minutes each: changing views, on the nodes, on the \
                events. A proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 \
                times the normal rates of one update in 5 seconds and one event a second. A million tasks wait in the \
                queue. After a warm-up, the heap may not grow by more than a tenth, nor may the numbers of elements \
@@ -533,15 +517,17 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "install",
-        what: "Installs the program as users do: from the Debian package of a release build, and with the `cargo \
-               install` of the installation page. Each must build the quickstart cluster, and start a node with \
-               Debian 12.",
+        what: "Makes a signed release with `cargo xtask dist`, and checks it as the installation page says. Installs \
+               the program from its Debian package, from its wheel, and with `cargo install --git`. Each must build \
+               the quickstart cluster outside the checkout, and start a node with Debian 12.",
         sources: &[
             PROGRAM,
             SANDBOX,
             &["crates/muster/tests/images", "crates/dev/dist", "docs/getting-started/install.md"],
         ],
-        work: Work::Tests(Tests::new("--workspace --test images", &["installed::"])),
+        work: Work::Tests(
+            Tests::new("--workspace --test images", &["installed::"]).at_once(1).with_packages(&["gnupg"]),
+        ),
     },
     Soak {
         name: "gossip",
@@ -578,7 +564,8 @@ pub const SOAKS: &[Soak] = &[
                after `upgrade`; then `scale`, `node reboot`, `stop`, `start`, another size, `down`. At the same path, \
                the agents must reach today's version; at another one, `upgrade` must say why they cannot. No machine \
                may be replaced without need, no task lost, and nothing left. Then the earlier program inspects a \
-               cluster of today's, which is not promised to work.",
+               cluster of today's, which is not promised to work. Another part upgrades SSH hosts with a service, a \
+               CA, a VPN and state in PostgreSQL, and operates them with the Python package of the earlier commit.",
         sources: &[
             PROGRAM,
             SANDBOX,

@@ -37,19 +37,25 @@ pub struct Tests {
     pub packages: &'static [&'static str],
     /// The commit whose program the tests get in `MUSTER_TEST_RELEASED`.
     pub released: Option<&'static str>,
+    /// Whether they get a build for arm64 in `MUSTER_TEST_ARM64`.
+    pub needs_arm64: bool,
 }
 
 impl Tests {
-    const fn new(build: &'static str, filters: &'static [&'static str]) -> Self {
-        Self { build, filters, at_once: None, packages: &[], released: None }
+    pub const fn new(build: &'static str, filters: &'static [&'static str]) -> Self {
+        Self { build, filters, at_once: None, packages: &[], released: None, needs_arm64: false }
     }
 
     const fn at_once(self, count: usize) -> Self {
         Self { at_once: Some(count), ..self }
     }
 
-    const fn with_packages(self, packages: &'static [&'static str]) -> Self {
+    pub const fn with_packages(self, packages: &'static [&'static str]) -> Self {
         Self { packages, ..self }
+    }
+
+    const fn with_arm64(self) -> Self {
+        Self { needs_arm64: true, ..self }
     }
 
     const fn with_released(self, commit: &'static str) -> Self {

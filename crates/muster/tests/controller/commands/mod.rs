@@ -4,7 +4,7 @@ mod approvals;
 mod reverts;
 mod versions;
 
-use muster_testkit::{PATIENCE, Sandbox, require_nodes, skipped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, skipped, wait_for};
 
 use crate::{Serving, new_sandbox, utf8};
 
@@ -105,7 +105,7 @@ fn files_from_elsewhere_name_nothing_of_this_machine() {
     if !nix::unistd::geteuid().is_root() {
         skipped("only root has two accounts that cannot read each other's files, as on two machines");
     }
-    let (sandbox, other) = (new_sandbox(), Sandbox::of_plain_user(env!("CARGO_BIN_EXE_muster")));
+    let (sandbox, other) = (new_sandbox(), Sandbox::of_plain_user(program!()));
     let serving = Serving::start(&sandbox, &[]);
     let token = sandbox.muster(&["operator", "add", "laptop"]).success().stdout;
     let token = other.write("token", &token);

@@ -2,18 +2,18 @@
 
 use std::io::{Read as _, Write as _};
 
-use muster_testkit::{Sandbox, count, figure, free_port, require_nodes_as_plain_user, wait_for};
+use muster_testkit::{Sandbox, count, figure, free_port, program, require_nodes_as_plain_user, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{LONG, PROGRAM, Setup};
+use super::{LONG, Setup};
 
 const ONE: &str = "vm: { image: small, size: { memory: 256M }, qemu: { KERNEL } }";
 
 #[test]
 fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
     require_nodes_as_plain_user();
-    let setup = Setup::new(Sandbox::of_plain_user(PROGRAM).with_one_account());
+    let setup = Setup::new(Sandbox::of_plain_user(program!()).with_one_account());
     let port = free_port();
     setup.groups(&format!(
         "vm: {{ image: small, size: {{ memory: 256M }}, publish: ['{port}:80'], qemu: {{ KERNEL }} }}\n  \
@@ -41,7 +41,7 @@ fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
 #[test]
 #[ignore = "soak vms"]
 fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     let file = |size: &str, text: &str| {
         setup.groups(&format!(
             "vm: {{ image: small, size: {size}, qemu: {{ disks: [1G, 2G], KERNEL }}, \
@@ -75,7 +75,7 @@ fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
 #[test]
 #[ignore = "soak vms"]
 fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     setup.groups(ONE);
     let machines = setup.sandbox.state().join("clusters/vms/local/machines");
     let has = |file: &str| {
@@ -105,7 +105,7 @@ fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
 
 #[test]
 fn sweep_ends_virtual_machines_whose_state_was_deleted() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     setup.groups(ONE);
     let up = setup.sandbox.start(&["up"]);
     wait_for("QEMU", LONG, || (!setup.processes("qemu-system").is_empty() || !up.is_running()).then_some(()));
@@ -120,7 +120,7 @@ fn sweep_ends_virtual_machines_whose_state_was_deleted() {
 #[test]
 #[ignore = "soak vms"]
 fn a_backup_is_restored_under_another_path() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     setup.groups(ONE);
     muster_testkit::recovery::survives_the_loss_of_its_state(&setup.sandbox);
     setup.assert_nothing_is_left();

@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use muster_provider::contract::{Fixture, Probe};
 use muster_provider::{Dialer, Factory as _, ImageContext, Machine, OpenContext, Provider, ProviderError};
 use muster_provider_qemu::QemuFactory;
-use muster_testkit::Qemu;
+use muster_testkit::{Qemu, program};
 use muster_types::{ByteSize, NodeName};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{LONG, PROGRAM};
+use super::LONG;
 use crate::support::{Kind, context, leftovers, request};
 
 muster_provider::contract_suite!(fixture, without: a_shared_folder_outlives_its_machines);
@@ -32,7 +32,8 @@ async fn fixture() -> Fixture {
     let folder = tempfile::tempdir().unwrap();
     let (path, again) = (folder.path().to_owned(), folder.path().to_owned());
     // Installed by another process: one that is forked here meanwhile could keep the file open, which prevents running it.
-    fs_err::write(path.join("script"), format!("#!/bin/sh\nPATH='{}' exec '{PROGRAM}' \"$@\"\n", qemu.path())).unwrap();
+    fs_err::write(path.join("script"), format!("#!/bin/sh\nPATH='{}' exec '{}' \"$@\"\n", qemu.path(), program!()))
+        .unwrap();
     assert!(Command::new("install").args(["script", "muster"]).current_dir(&path).status().unwrap().success());
     let provider = open(path.clone()).await.unwrap();
     provider.capabilities().image_builder.unwrap().import("small", &qemu.disk(), &|_| ()).await.unwrap();

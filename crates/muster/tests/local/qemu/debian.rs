@@ -1,14 +1,14 @@
 //! Debian guests. They take minutes without KVM, so ordinary runs only validate their cluster files.
 
-use muster_testkit::{Sandbox, figure, guide};
+use muster_testkit::{Sandbox, figure, guide, program};
 
-use super::{PROGRAM, Setup};
+use super::Setup;
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/qemu.md");
 
 /// Returns a place with this cluster file, after validating it.
 pub(super) fn with_file(file: &str) -> Setup {
-    let setup = Setup::new(Sandbox::new(PROGRAM).with_images());
+    let setup = Setup::new(Sandbox::new(program!()).with_images());
     setup.sandbox.write("cluster.yaml", file);
     setup.muster("validate --provider qemu").success();
     setup

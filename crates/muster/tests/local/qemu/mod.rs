@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use muster_testkit::{Output, Qemu, Sandbox, require_nodes};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 /// Emulated machines are slow, especially next to other tests.
 const LONG: Duration = Duration::from_mins(30);
 

@@ -2,13 +2,13 @@
 
 use std::process::Command;
 
-use muster_testkit::{Running, Sandbox};
+use muster_testkit::{Running, Sandbox, program};
 
-use super::{PROGRAM, Setup};
+use super::Setup;
 
 #[test]
 fn impossible_machines_are_refused_before_anything_is_created() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     for (groups, words) in [
         ("vm: { image: host }", "has no image `host`"),
         ("vm: { size: { memory: 900T } }", "the virtual machines need 900T"),
@@ -27,7 +27,7 @@ fn impossible_machines_are_refused_before_anything_is_created() {
 
 #[test]
 fn a_disk_that_does_not_boot_fails_with_the_reason() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     setup.groups("vm: { image: small, size: 128M }");
     setup.refuses("up", "has no boot loader");
     assert_eq!(setup.processes("qemu-system"), [0; 0]);
@@ -35,7 +35,7 @@ fn a_disk_that_does_not_boot_fails_with_the_reason() {
 
 #[test]
 fn only_complete_disks_are_imported() {
-    let setup = Setup::new(Sandbox::new(PROGRAM));
+    let setup = Setup::new(Sandbox::new(program!()));
     let script = "for format in raw vdi vmdk; do qemu-img convert -O $format \"$0\" disk.$format; done; echo text >text; \
                   qemu-img create -f qcow2 -F raw -b disk.raw overlay; head -c 600000 \"$0\" >truncated";
     let mut make = Command::new("sh");

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Running, Sandbox, figure, guide, wait_for};
+use muster_testkit::{Running, Sandbox, figure, guide, program, wait_for};
 
 use super::debian::with_file;
-use super::{LONG, PROGRAM, Setup};
+use super::{LONG, Setup};
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/volumes.md");
 
@@ -59,7 +59,7 @@ const STEPS: [(&str, &str); 12] = [
 
 #[test]
 fn mistakes_in_volumes_are_reported_with_their_cause() {
-    let sandbox = Sandbox::new(PROGRAM);
+    let sandbox = Sandbox::new(program!());
     for (provider, volumes, words) in [
         ("local", "a: { size: 1G, mount: /a }", "their own kernel"),
         ("qemu", "a: { size: 200, mount: /a }", "write a unit"),
@@ -197,7 +197,7 @@ fn files_with_volumes_are_valid() {
 
 #[test]
 fn a_default_node_that_depends_on_the_order_of_groups_causes_a_warning() {
-    let sandbox = Sandbox::new(PROGRAM);
+    let sandbox = Sandbox::new(program!());
     for (keys, warns) in [("size: 1G", true), ("node: b-1", false), ("export: a", false)] {
         sandbox.write("cluster.yaml", &format!("cluster: demo\nprovider: qemu\ngroups: {{ a: {{}}, b: {{}} }}\nvolumes: {{ v: {{ mount: /v, {keys} }} }}"));
         assert_eq!(sandbox.muster(&["validate"]).success().stderr.contains("order of the groups"), warns, "{keys}");

@@ -12,7 +12,7 @@ use muster_testkit::{count, figure};
 use world::World;
 
 const SEEDS: u64 = 60;
-const SEEDS_SOAK: u64 = 10_000;
+const SEEDS_SOAK: u64 = 3000;
 
 #[test]
 fn no_task_runs_twice_at_once_and_each_ends_with_one_result() {

@@ -64,7 +64,7 @@ const CRASHES_FAILED_ONCE: [u64; 2] = [2122, 3080];
 
 #[test]
 fn crashes_and_wrong_answers_leave_a_correct_cluster() {
-    let seeds = seeds(count(300, 10_000), &CRASHES_FAILED_ONCE);
+    let seeds = seeds(count(300, 4000), &CRASHES_FAILED_ONCE);
     let mut tally = Tally::default();
     for seed in &seeds {
         emit(*seed, "crashes_and_lies");

@@ -1,0 +1,21 @@
+#!/bin/bash
+# Makes a signed release of $PROGRAM with the `xtask` of $CHECKOUT, checks it, and installs it into `deb` and `venv`.
+
+export GNUPGHOME=$PWD/keys
+mkdir -m 700 keys
+trap 'gpgconf --kill all' EXIT
+gpg --batch --passphrase '' --quick-generate-key 'Test key' ed25519
+
+dist() { env -C "$CHECKOUT" cargo xtask dist --program "$PROGRAM" --out "$PWD/dist" "$@"; }
+verify() (cd dist && gpg --verify SHA256SUMS.asc SHA256SUMS && sha256sum --check SHA256SUMS)
+
+dist --sign 'Test key' >report
+# This soak has not ended yet.
+expect 'warning: soak install' cat report
+verify
+echo >>dist/SHA256SUMS
+refused 'BAD signature' verify
+
+dpkg-deb --extract dist/muster_*.deb deb
+python3 -m venv venv
+venv/bin/pip install --quiet --no-index dist/muster_cluster-*-manylinux*.whl
