@@ -39,7 +39,8 @@ const METHOD: &str = "Method: everything runs on this machine with two tasks in 
     end as soon as they are received: ours are separate tasks that a client takes like a worker, Celery's are \
     functions that return immediately. *one at a time* is the median time of 100 tasks from submission to the \
     notification of their end. *waiting* are separate tasks, not an array. HyperQueue 0.27 runs from its Python \
-    package, with one worker process for each processor; it keeps no output and no journal.";
+    package, with one worker process for each processor; it keeps no output and no journal. Its standalone program \
+    forks a smaller process, and is probably faster.";
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let sandbox = Sandbox::new(program);
