@@ -15,7 +15,7 @@ muster vpn peer add guest >guest.conf
 connect a3 guest.conf
 token=$(new_token staff)
 muster state backup released.backup
-key=$(at hub2 'sha256sum /etc/web/key.pem')
+authority=$(at hub2 'sha256sum /etc/web/ca.pem')
 
 works() { # MESSAGE
     eventually "^$1$" at hub1 'curl -sm3 site.service:8000/message'
@@ -23,7 +23,7 @@ works() { # MESSAGE
     log_in kept root hub1
     refused denied log_in revoked root hub1
     at hub2 'cd /etc/web; openssl verify -CAfile ca.pem cert.pem'
-    expect "$key" at hub2 'sha256sum /etc/web/key.pem'
+    expect "$authority" at hub2 'sha256sum /etc/web/ca.pem'
     expect '^1$' at hub2 'wc -l </srv/runs'
 }
 servers() { for host in hub2 hub3; do at $host "pgrep -f '^python3 -m http' || echo none"; done; }
