@@ -55,10 +55,7 @@ type RunPart = dyn Fn(&mut Vec<String>) -> Result<Outcome> + Send + Sync;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     if args.stale {
-        for line in soaks::stale::list()? {
-            say(&line);
-        }
-        return Ok(());
+        return list_stale();
     }
     if !args.all {
         return run_soak(args.name.as_deref().and_then(soaks::find).context("clap knows the names")?, args);
@@ -73,7 +70,15 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             unsuccessful.push(soak.name);
         }
     }
+    list_stale()?;
     ensure!(unsuccessful.is_empty(), "these soaks have not passed: {}", unsuccessful.join(", "));
+    Ok(())
+}
+
+fn list_stale() -> Result<()> {
+    for line in soaks::stale::list()? {
+        say(&line);
+    }
     Ok(())
 }
 

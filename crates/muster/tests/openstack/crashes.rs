@@ -27,7 +27,7 @@ impl Cloud {
         {
             let mut state = simulated.server.state();
             state.is_detailed = false;
-            state.delay = dice.milliseconds(dice.pick(&[200, 1000, 1000]));
+            state.delay = dice.milliseconds(dice.pick(&[200, 1000, 10_000]));
             state.page_size = dice.pick(&[2, 1000, 1000]);
             state.variations.extend(dice.pick(&[
                 None,

@@ -16,7 +16,10 @@ const RULES: &str = "ufw show added; firewall-offline-cmd --list-all-zones | gre
 #[ignore = "soak hosts"]
 fn ports_are_named_or_opened_and_only_our_rules_are_removed() {
     require_nodes();
-    open_and_close(&Machines::new(&GROUPS.replace("PROVIDER", "local").replace("IMAGE", "debian-12"), None));
+    open_and_close(
+        &Machines::new(&GROUPS.replace("PROVIDER", "local").replace("IMAGE", "debian-12"), None),
+        Extent::WithEdits,
+    );
 }
 
 #[test]
@@ -24,11 +27,21 @@ fn ports_are_named_or_opened_and_only_our_rules_are_removed() {
 fn on_stock_linux() {
     require_nodes();
     let qemu = Qemu::unpacked();
-    open_and_close(&Machines::new(&GROUPS.replace("PROVIDER", "qemu").replace("IMAGE", "debian-13"), Some(&qemu)));
+    open_and_close(
+        &Machines::new(&GROUPS.replace("PROVIDER", "qemu").replace("IMAGE", "debian-13"), Some(&qemu)),
+        Extent::UpAndDown,
+    );
     figure("parts", "firewall");
 }
 
-fn open_and_close(machines: &Machines) {
+/// In an emulator, each plan takes half a minute to ask firewalld.
+#[derive(Clone, Copy, PartialEq)]
+enum Extent {
+    UpAndDown,
+    WithEdits,
+}
+
+fn open_and_close(machines: &Machines, extent: Extent) {
     let address = |host| machines.run(host, "hostname -I | cut -d ' ' -f 1").trim().to_owned();
     for host in ["ufw-1", "ufw-2"] {
         // The administrator has made one of the rules that the cluster needs.
@@ -65,6 +78,14 @@ fn open_and_close(machines: &Machines) {
     let pair = rules();
     machines.run("ufw-1", &format!("bash -c ': </dev/tcp/{}/7374'", address("zones-1")));
 
+    let close = || {
+        assert_says(&muster("down --yes").success(), &["nothing is left"]);
+        assert_eq!(rules(), before);
+    };
+    if extent == Extent::UpAndDown {
+        return close();
+    }
+
     // A reverted edit takes its rules with it.
     let file = fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap();
     let edit = "rollout: true, ports: [8123], cloud_init: { runcmd: ['false'] }, hosts:";
@@ -93,8 +114,9 @@ fn open_and_close(machines: &Machines) {
     assert_says(&muster("status").success(), &["ufw has no rule for TCP 7378 from n-2"]);
 
     describe("ufw-1, zones-1, ufw-2", true);
-    assert_says(&muster("up").success(), &["n-1: ufw has rules that deny TCP 7378 from n-3"]);
-    assert!(rules()[2].contains(&format!("\"{}\"", address("ufw-2"))));
+    let grown = muster("up").success();
+    assert_says(&grown, &["n-1: ufw has rules that deny TCP 7378 from n-3"]);
+    assert!(rules()[2].contains(&format!("\"{}\"", address("ufw-2"))), "{grown}");
     describe("ufw-1, zones-1", false);
     muster("up --yes").success();
     assert_eq!(rules(), pair);
@@ -107,7 +129,5 @@ fn open_and_close(machines: &Machines) {
         "zones-1",
         "systemctl start firewalld; firewall-cmd --add-rich-rule='rule port port=81 protocol=tcp accept'",
     );
-
-    assert_says(&muster("down --yes").success(), &["nothing is left"]);
-    assert_eq!(rules(), before);
+    close();
 }

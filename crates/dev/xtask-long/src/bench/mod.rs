@@ -142,7 +142,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Builds the program for release and returns its path.
 pub(crate) fn build() -> Result<PathBuf> {
-    let arguments = ["build", "--release", "--package", "muster", "--message-format=json-render-diagnostics"];
+    let arguments =
+        ["build", "--locked", "--release", "--package", "muster", "--message-format=json-render-diagnostics"];
     executable(cargo(&arguments), "muster")
 }
 

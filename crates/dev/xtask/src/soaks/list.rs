@@ -16,6 +16,7 @@ const PROGRAM: &[&str] = &[
     "crates/core/recipe",
     "crates/adapters/pki",
     "crates/clients/transport",
+    "crates/console",
 ];
 const SANDBOX: &[&str] = &["crates/adapters/providers/local", "crates/adapters/supervisor", "crates/adapters/images"];
 const VMS: &[&str] = &["crates/adapters/providers/qemu", "crates/adapters/supervisor", "crates/adapters/images"];
@@ -40,6 +41,7 @@ const CONTROLLER: &[&str] = &[
     "crates/services/server",
     "crates/adapters/store",
     "crates/clients/sql",
+    "crates/clients/http-api",
 ];
 const EDITS: &[&str] = &[
     "crates/muster/tests/edits",
@@ -180,7 +182,13 @@ pub const SOAKS: &[Soak] = &[
                existing host with firewalld, it gets rules for its peers, and afterwards has only its own again. \
                Also runs the tutorial from the Debian package, whose profile AppArmor must load, and configures, \
                edits and restores a host on which Debian's policy of SELinux is enforced.",
-        sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/services/worker", "crates/adapters/executor"]],
+        sources: &[
+            &["crates/dev/dist", "docs/getting-started/first-cluster.md"],
+            PROGRAM,
+            SANDBOX,
+            HOSTS,
+            &["crates/services/worker", "crates/adapters/executor"],
+        ],
         work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"])),
     },
     Soak {
@@ -523,7 +531,13 @@ pub const SOAKS: &[Soak] = &[
         sources: &[
             PROGRAM,
             SANDBOX,
-            &["crates/muster/tests/images", "crates/dev/dist", "docs/getting-started/install.md"],
+            &[
+                "crates/muster/tests/images",
+                "crates/dev/dist",
+                "crates/dev/xtask-long/src/dist.rs",
+                "python",
+                "docs/getting-started/install.md",
+            ],
         ],
         work: Work::Tests(
             Tests::new("--workspace --test images", &["installed::"]).at_once(1).with_packages(&["gnupg"]),
@@ -570,8 +584,11 @@ pub const SOAKS: &[Soak] = &[
             PROGRAM,
             SANDBOX,
             TASKS,
+            HOSTS,
+            CONTROLLER,
             &[
-                "crates/adapters/store",
+                "crates/adapters/wireguard",
+                "crates/muster/tests/vpn",
                 "crates/dev/xtask-long/src/soak/upgrade",
                 "crates/dev/xtask-long/src/soak/upgrade.rs",
             ],

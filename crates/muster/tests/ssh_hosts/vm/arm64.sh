@@ -43,4 +43,5 @@ expect '^aarch64$' task uname -m
 refused 'out of memory' task dd if=/dev/zero of=/dev/null bs=300M count=1
 
 muster down --yes
-at_arm 'test ! -e /var/lib/muster && test ! -e /srv/index.html && ! ps | grep -e "[h]ttpd" -e "[m]uster"'
+at_arm 'test ! -e /var/lib/muster && test ! -e /srv/index.html'
+at_arm '! ps | grep -e "[h]ttpd" -e "[m]uster"'

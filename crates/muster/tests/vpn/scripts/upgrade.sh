@@ -31,7 +31,9 @@ edit() { sed -i "s|/srv/message: [a-z]*|/srv/message: $1|" cluster.yaml; }
 works first
 before=$(servers)
 
-cp --remove-destination "$TODAY" "$(command -v muster)"
+use() { cp --remove-destination "$1" "$(command -v muster)"; }
+cp "$(command -v muster)" released
+use "$TODAY"
 muster status
 muster up
 edit second
@@ -47,6 +49,15 @@ muster up
 muster plan --detailed-exitcode
 works second
 muster state verify released.backup
+
+# The way back of the guide.
+use released
+edit back
+muster up --yes
+works back
+use "$TODAY"
+edit second
+muster up --yes
 
 edit third
 python3 -B - <<'END'
