@@ -5,12 +5,14 @@ at_host() { ssh -F ssh_config vm sudo sh -e <<<"$1"; }
 as_student() { ssh -nF ssh_config student@vm "$1"; }
 unusual_labels() { at_host 'restorecon -Rnv /etc /home /srv | sort'; }
 check_labels() { diff labels <(unusual_labels) >&2; }
-originals() { at_host 'cd /etc; cat motd hosts; stat -c "%N %C" motd hosts localtime'; }
+# The link is made again, so only the type of its label stays.
+originals() { at_host 'cd /etc; cat motd hosts; stat -c %C motd hosts; readlink localtime'; }
 
 at_host 'restorecon -R /etc /home /srv; chcon -t usr_t /etc/motd; setenforce 1'
 unusual_labels >labels
 expect /etc/motd cat labels
-originals >before
+# The link is made again, so only the type of its label stays.
+originals() { at_host 'cd /etc; cat motd hosts; stat -c %C motd hosts; readlink localtime'; }
 
 cat >cluster.yaml <<END
 cluster: lab
