@@ -203,5 +203,6 @@ fn to_and_from_s3() {
         "U={}-$N; muster data mkdir $U; muster copy $W/target $U; copy $W/source $U; muster copy --delete $U $W/target",
         server.s3_url("lab")
     );
-    explore(&Lab::new(), Route::Objects, 8, &[&script]);
+    // Seed 8 has a folder in which everything is skipped.
+    explore(&Lab::new(), Route::Objects, 9, &[&script]);
 }

@@ -87,6 +87,8 @@ pub struct Plan<'a> {
     untouched: Option<String>,
     /// Everything below this name belongs to `Stage::Replace`.
     replaced: Option<String>,
+    /// A folder that an object store needs an empty object for, unless something in it is copied.
+    unmarked: Option<(Stage, Entry)>,
 }
 
 struct Emptied {
@@ -126,7 +128,15 @@ impl Iterator for Plan<'_> {
 impl<'a> Plan<'a> {
     pub fn new(source: &'a Listing, target: &'a Listing, rules: Rules) -> Self {
         let pairs = Pairs::new(source, target);
-        Self { pairs, rules, ready: VecDeque::new(), emptied: Vec::new(), untouched: None, replaced: None }
+        Self {
+            pairs,
+            rules,
+            ready: VecDeque::new(),
+            emptied: Vec::new(),
+            untouched: None,
+            replaced: None,
+            unmarked: None,
+        }
     }
 
     fn add(&mut self, mut pair: Pair) {
@@ -140,6 +150,9 @@ impl<'a> Plan<'a> {
             self.emptied.iter_mut().for_each(|folder| folder.keeps_content = true);
             self.untouched = Some(pair.name);
             return;
+        }
+        if pair.source.folder.is_some() || pair.source.file.is_some() {
+            self.unmarked = None;
         }
         match (pair.source.folder.take(), pair.source.file.take()) {
             (Some(folder), object) => self.add_folder(folder, object, pair),
@@ -212,8 +225,12 @@ impl<'a> Plan<'a> {
             }
             _ => {}
         }
-        if target.folder.is_none_or(|there| there.is_implied) && !(is_flat && (has_content || folder.is_implied)) {
-            self.push(Step::Folder(folder));
+        if target.folder.is_none_or(|there| there.is_implied) && !(is_flat && folder.is_implied) {
+            if is_flat && has_content {
+                self.unmarked = Some((self.stage(Stage::Write), folder));
+            } else {
+                self.push(Step::Folder(folder));
+            }
         }
     }
 
@@ -252,10 +269,15 @@ impl<'a> Plan<'a> {
         self.emptied.extend(folder.map(|folder| Emptied { folder, stage, keeps_content: false, successor }));
     }
 
-    /// Removes the emptied folders that do not contain the next name.
+    /// Marks or removes the folders that do not contain the next name.
     fn leave_folders(&mut self, next: Option<&str>) {
-        let is_left = |last: &mut Emptied| next.is_none_or(|next| within(next, &last.folder.name).is_none());
-        while let Some(Emptied { folder, stage, keeps_content, successor }) = self.emptied.pop_if(is_left) {
+        let is_left = |folder: &Entry| next.is_none_or(|next| within(next, &folder.name).is_none());
+        let unmarked = self.unmarked.take_if(|(_, folder)| is_left(folder));
+        self.ready.extend(unmarked.map(|(stage, folder)| (stage, Step::Folder(folder))));
+
+        while let Some(Emptied { folder, stage, keeps_content, successor }) =
+            self.emptied.pop_if(|last| is_left(&last.folder))
+        {
             if !keeps_content {
                 self.ready.extend((!folder.is_implied).then_some((stage, Step::Remove(Removable(folder)))));
                 self.ready.extend(successor.map(|file| (stage, Step::Write(file, None))));
