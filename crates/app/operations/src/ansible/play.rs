@@ -23,7 +23,11 @@ use super::project::{Project, missing_ansible};
 const PLUGINS: [(&str, &str); 6] = [
     (
         "ansible_collections/muster/agent/galaxy.yml",
-        concat!("namespace: muster\nname: agent\nversion: ", env!("CARGO_PKG_VERSION")),
+        // Newer versions of Ansible require all of these keys.
+        concat!(
+            "namespace: muster\nname: agent\nauthors: [Muster]\nreadme: README.md\nversion: ",
+            env!("CARGO_PKG_VERSION")
+        ),
     ),
     ("ansible_collections/muster/agent/plugins/callback/hosts.py", include_str!("hosts.py")),
     ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("plugin.py")),
