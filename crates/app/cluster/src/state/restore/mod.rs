@@ -331,7 +331,7 @@ async fn refuse_existing(chosen: &[ClusterRecord], store: &dyn Store, context: &
         return Ok(());
     }
     let message = format!("nothing was restored: {} already exists", existing.join(", "));
-    let hint = "list the clusters to restore, or remove the existing ones first: `muster down NAME`. If only the \
-                state was lost and the keys exist, use `muster state adopt`";
+    let hint = "list only the missing clusters; `muster rollback` takes an edit back. If only the state was lost and \
+                the keys exist, use `muster state adopt`";
     Err(Failure::usage(message, hint))
 }
