@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::package::Package;
-pub use crate::signature::sign;
+pub use crate::signature::{check_key, sign};
 
 const CHECKSUMS: &str = "SHA256SUMS";
 
@@ -133,6 +133,19 @@ impl Release<'_> {
             staged,
         }
     }
+}
+
+/// Reserves a folder for the files of one commit, since they share their list of checksums and its signature.
+pub fn reserve(folder: &Path, commit: &str) -> Result<()> {
+    fs_err::create_dir_all(folder)?;
+    let mark = folder.join(".commit");
+    let is_empty = fs_err::read_dir(folder)?.all(|entry| entry.is_ok_and(|entry| entry.path() == mark));
+    ensure!(
+        is_empty || fs_err::read_to_string(&mark).is_ok_and(|found| found == commit),
+        "{} has files that are not from commit {commit}\nhint: remove it, or choose another folder with --out",
+        folder.display()
+    );
+    Ok(fs_err::write(mark, commit)?)
 }
 
 /// Of this version's files for all architectures, in the format of `sha256sum --check`.

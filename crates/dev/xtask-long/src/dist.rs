@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use muster_dist::{Architecture, Release};
+use nix::sys::stat::{Mode, umask};
 use xtask::out::say;
 use xtask::shell::{cargo, command, executable, read};
 use xtask::{setup, workspace};
@@ -31,6 +32,11 @@ pub(crate) fn run(args: Args) -> Result<()> {
         say("will install with apt: rpm");
         setup::install(&["rpm"])?;
     }
+    // The modes of folders become part of the packages.
+    umask(Mode::from_bits_truncate(0o022));
+    args.sign.as_deref().map(muster_dist::check_key).transpose()?;
+    let folder = workspace::root().join(args.out);
+    muster_dist::reserve(&folder, &crate::stamp::commit()?)?;
     let gaps = gaps(args.sign.is_some())?;
     let own = Architecture::own()?;
     let architecture = args.target.unwrap_or(own);
@@ -39,6 +45,9 @@ pub(crate) fn run(args: Args) -> Result<()> {
         None if architecture == own => bench::build()?,
         None => cross_build(architecture)?,
     };
+    if let Some(fault) = muster_provider::program_fault(&fs_err::read(&program)?, architecture.kernel) {
+        bail!("{} {fault}\nhint: check --program and --target, and unset RUSTFLAGS", program.display());
+    }
     let own_program = if architecture == own { program.clone() } else { bench::build()? };
     let root = workspace::root();
     // The commit's time makes the build reproducible.
@@ -52,7 +61,6 @@ pub(crate) fn run(args: Args) -> Result<()> {
         time,
         compressor: "xz",
     };
-    let folder = root.join(args.out);
     let mut files = release.write(&folder)?;
     files.extend(args.sign.map(|key| muster_dist::sign(&folder, &key)).transpose()?);
     for path in files {
@@ -73,6 +81,9 @@ fn gaps(is_signed: bool) -> Result<Vec<String>> {
     }
     if crate::stamp::commit()?.ends_with('+') {
         gaps.push("the checkout has uncommitted changes".to_owned());
+    }
+    if fs_err::read_to_string(workspace::root().join("CHANGELOG.md"))?.contains("\n## Unreleased") {
+        gaps.push("the changelog has the heading \"Unreleased\"".to_owned());
     }
     if !is_signed {
         gaps.push("the files are not signed; add `--sign KEY`".to_owned());

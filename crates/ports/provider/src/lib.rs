@@ -50,7 +50,7 @@ pub use network_boot::{
     AgentStream, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, BootServiceState, ListedMachine,
     ListedMachines, MACHINE_KEY, NetworkBoot, UNWRITTEN_TAG, WantedMachine,
 };
-pub use program::{PROGRAM_HINT, program_for, require_static};
+pub use program::{PROGRAM_HINT, program_fault, program_for, require_static};
 pub use settings::{Setting, SettingKeys, SettingKind};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{

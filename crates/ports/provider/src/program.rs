@@ -50,7 +50,7 @@ pub fn program_for(own: &Path, platform: &str) -> Result<PathBuf, String> {
     let places = [own.with_file_name(&name), Path::new(INSTALLED).join(&name)];
     let mut first_fault = None;
     for path in places.iter().filter(|path| path.is_file()) {
-        match fault(&fs_err::read(path).map_err(|error| error.to_string())?, machine) {
+        match program_fault(&fs_err::read(path).map_err(|error| error.to_string())?, machine) {
             None => return Ok(path.clone()),
             Some(fault) => first_fault.get_or_insert(format!("{machine}: {} {fault}", path.display())),
         };
@@ -59,7 +59,7 @@ pub fn program_for(own: &Path, platform: &str) -> Result<PathBuf, String> {
 }
 
 /// Why a program cannot be the agent of this version on such a machine.
-fn fault(program: &[u8], machine: &str) -> Option<String> {
+pub fn program_fault(program: &[u8], machine: &str) -> Option<String> {
     let is_64 = program.starts_with(ELF_64);
     let field = program.get(MACHINE_AT).filter(|_| is_64);
     let found = MACHINES.iter().find(|(number, _)| field == Some(&number.to_le_bytes())).map(|(_, name)| *name);

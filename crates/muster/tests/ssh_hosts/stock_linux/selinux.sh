@@ -11,8 +11,7 @@ originals() { at_host 'cd /etc; cat motd hosts; stat -c %C motd hosts; readlink 
 at_host 'restorecon -R /etc /home /srv; chcon -t usr_t /etc/motd; setenforce 1'
 unusual_labels >labels
 expect /etc/motd cat labels
-# The link is made again, so only the type of its label stays.
-originals() { at_host 'cd /etc; cat motd hosts; stat -c %C motd hosts; readlink localtime'; }
+originals >before
 
 cat >cluster.yaml <<END
 cluster: lab
