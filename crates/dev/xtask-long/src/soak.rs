@@ -20,6 +20,7 @@ use self::recorder::Recorder;
 use crate::stamp;
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are options of the command")]
 pub(crate) struct Args {
     /// Name of the soak
     #[arg(required_unless_present_any = ["stale", "all"], value_parser = SOAKS.iter().map(|soak| soak.name).collect::<Vec<_>>())]

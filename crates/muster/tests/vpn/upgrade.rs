@@ -1,4 +1,4 @@
-//! Today's program takes over hosts of the released one, with a service, a CA, a VPN and state in PostgreSQL.
+//! Today's program takes over hosts of the released one, with a service, a CA, a VPN and a shared state.
 
 use std::path::PathBuf;
 

@@ -56,7 +56,7 @@ fn follow_tutorial(machine: &VirtualMachine) {
     for block in guide::blocks(&page) {
         match block.info.as_slice() {
             ["yaml", "file=cluster.yaml"] => {
-                drop(machine.run(&format!("cat >cluster.yaml <<'END'\n{}END", block.text)))
+                machine.run(&format!("cat >cluster.yaml <<'END'\n{}END", block.text));
             }
             ["sh"] => outputs.push(machine.log_in(&format!("set -e\n{}", block.text)).success()),
             ["text"] => {

@@ -17,7 +17,8 @@ for folder in bin sbin lib; do [ -e $folder ] || ln -s usr/$folder .; done
 rm -r var/lib/apt var/cache usr/share
 number=0
 for module in virtio_mmio failover net_failover virtio_net; do
-    xz -dc "$(find ../linux -name $module.ko.xz)" >modules/$((number += 1)).ko
+    number=$((number + 1))
+    xz -dc "$(find ../linux -name $module.ko.xz)" >modules/$number.ko
 done
 cp "$SSH_KEY.pub" root/.ssh/authorized_keys
 echo root:x:0:0::/root:/bin/sh >etc/passwd
