@@ -83,6 +83,7 @@ fn repairs_of_services_certificates_and_absent_hosts_last() {
         "hosts: up app.balancer=1 app.secrets=1; up app.balancer=0 token=2; up app=0",
         "hosts: up edition=1 app.balancer=1; up app.balancer=2; up app=0; up app.balancer=1",
         "hosts: up app.balancer=2; reboot; up",
+        "hosts: up resource=1; off resource=0; up",
         "hosts: up certificate=1 trusted-certificate=1; up certificate=0 trusted-certificate=0",
         "hosts: up; backup; up second-group=1; restore; up",
     ];

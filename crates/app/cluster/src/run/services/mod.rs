@@ -148,7 +148,10 @@ pub(crate) async fn after_plan(
     token: &CancellationToken,
     context: &Context,
 ) -> bool {
-    let Some(ServicePlan { edits, .. }) = plan else { return true };
+    let Some(ServicePlan { edits, .. }) = plan else {
+        token.run_until_cancelled(finish_removal(&cluster.opened, context)).await;
+        return true;
+    };
     let work = async {
         // The catalog is locked first, so that no later run overtakes this one.
         let mut client = ServiceClient::change_all(&cluster.opened, context).await?;
@@ -188,13 +191,28 @@ pub(crate) async fn before_down(opened: &Opened, context: &Context) {
 /// Updates the nodes and voters in the catalog by the file that was last applied, but not the definitions of services.
 pub(crate) async fn after_nodes_changed(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
-        return;
+        return finish_removal(opened, context).await;
     }
     let work = async {
         let Some(record) = opened.store.cluster(&opened.name).await? else { return Ok(()) };
         let compiled = saved_files::compile(&record, context)?;
         let mut client = ServiceClient::change_all(opened, context).await?;
         if client.is_switched_off() { Ok(()) } else { client.refresh(&compiled).await }
+    };
+    warn(Box::pin(work).await, context);
+}
+
+/// Informs the nodes that were off when the last service left. The voters no longer do, since they have closed their port.
+async fn finish_removal(opened: &Opened, context: &Context) {
+    let work = async {
+        if client::stored(&opened.name, context)?.is_none_or(|catalog| !catalog.services.is_empty()) {
+            return Ok(());
+        }
+        let mut client = ServiceClient::change(opened, context).await?;
+        // Nodes that have joined since then need no catalog.
+        client.answers.retain(|_, answer| answer.serial > 0);
+        let Some(catalog) = client.catalog.clone() else { return Ok(()) };
+        client.publish(catalog).await
     };
     warn(Box::pin(work).await, context);
 }
