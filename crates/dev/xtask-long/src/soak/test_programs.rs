@@ -33,7 +33,10 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
     if !tests.packages.is_empty() {
         setup::install(tests.packages)?;
     }
-    let mut variables = vec![("MUSTER_TEST_PROGRAM", bench::build()?)];
+    let mut variables = Vec::new();
+    if tests.uses_release_build() {
+        variables.push(("MUSTER_TEST_PROGRAM", bench::build()?));
+    }
     if let Some(commit) = released {
         variables.push(("MUSTER_TEST_RELEASED", released::build(commit)?.program));
     }

@@ -46,6 +46,11 @@ impl Tests {
         Self { build, filters, at_once: None, packages: &[], released: None, needs_arm64: false }
     }
 
+    /// The release build lacks optional features, and tests of a single library do not start the program.
+    pub fn uses_release_build(&self) -> bool {
+        self.build.contains("--workspace") && !self.build.contains("--features")
+    }
+
     const fn at_once(self, count: usize) -> Self {
         Self { at_once: Some(count), ..self }
     }
