@@ -58,8 +58,11 @@ pub(crate) struct RunState {
     addresses: BTreeMap<NodeName, watch::Sender<Address>>,
     groups: BTreeMap<GroupName, watch::Sender<Progress>>,
     pub(crate) group_of: BTreeMap<NodeName, GroupName>,
+    nodes_of: BTreeMap<GroupName, Vec<NodeName>>,
     /// The provider of each node that should exist.
     provider_of: BTreeMap<NodeName, String>,
+    /// Whether all members are known to have the same provider.
+    has_one_provider: bool,
     pub(crate) needs: BTreeMap<GroupName, BTreeSet<GroupName>>,
     /// Whether an address that others may use has changed.
     moved: AtomicBool,
@@ -99,7 +102,7 @@ impl RunState {
         let mut followers = BTreeMap::new();
         let mut members_before: BTreeSet<NodeName> = leaving.keys().cloned().collect();
         let mut addresses = BTreeMap::new();
-        let mut unfinished: BTreeMap<GroupName, usize> = BTreeMap::new();
+        let mut nodes_of: BTreeMap<GroupName, Vec<NodeName>> = BTreeMap::new();
         let mut needs: BTreeMap<GroupName, BTreeSet<GroupName>> = BTreeMap::new();
         for node in desired {
             let state = address_of(members.0.get(&node.name));
@@ -113,9 +116,11 @@ impl RunState {
             });
             followers.insert(node.name.clone(), watch::Sender::new(follower));
             addresses.insert(node.name.clone(), watch::Sender::new(state));
-            *unfinished.entry(node.group.clone()).or_default() += 1;
+            nodes_of.entry(node.group.clone()).or_default().push(node.name.clone());
             needs.entry(node.group.clone()).or_default().extend(node.needs.iter().cloned());
         }
+        let has_one_provider = members.0.keys().all(|name| addresses.contains_key(name))
+            && desired.windows(2).all(|pair| pair[0].provider == pair[1].provider);
         let progress = |unfinished| watch::Sender::new(Progress { unfinished, failed: Vec::new() });
         Self {
             members: Mutex::new(members),
@@ -125,9 +130,11 @@ impl RunState {
             members_before,
             standings: Mutex::default(),
             addresses,
-            groups: unfinished.into_iter().map(|(group, count)| (group, progress(count))).collect(),
+            groups: nodes_of.iter().map(|(group, nodes)| (group.clone(), progress(nodes.len()))).collect(),
+            nodes_of,
             group_of: desired.iter().map(|node| (node.name.clone(), node.group.clone())).collect(),
             provider_of: desired.iter().map(|node| (node.name.clone(), node.provider.clone())).collect(),
+            has_one_provider,
             needs,
             moved: AtomicBool::new(false),
             wants: Mutex::default(),
@@ -155,12 +162,19 @@ impl RunState {
         member.addresses.first().copied()
     }
 
+    pub(crate) fn nodes_of(&self, group: &GroupName) -> &[NodeName] {
+        self.nodes_of.get(group).map_or(&[], Vec::as_slice)
+    }
+
     pub(crate) fn provider_of(&self, node: &NodeName) -> Option<&str> {
         self.provider_of.get(node).map(String::as_str)
     }
 
     /// A node on another provider that has this address.
     pub(crate) fn same_address_elsewhere(&self, node: &NodeName, address: IpAddr) -> Option<NodeName> {
+        if self.has_one_provider {
+            return None;
+        }
         let provider = self.provider_of(node);
         let is_twin = |other: &NodeName, member: &Member| {
             member.addresses.first() == Some(&address) && self.provider_of(other) != provider
@@ -412,7 +426,6 @@ impl RunState {
 
     /// Whether a node of the group has no address yet.
     fn starts(&self, group: &GroupName) -> bool {
-        let mut nodes = self.group_of.iter().filter(|(_, of)| *of == group);
-        nodes.any(|(node, _)| self.address(node) == Some(Address::Unknown))
+        self.nodes_of(group).iter().any(|node| self.address(node) == Some(Address::Unknown))
     }
 }

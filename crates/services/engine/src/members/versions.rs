@@ -264,8 +264,8 @@ impl RunState {
 
     fn needed_followers(&self, node: &NodeName) -> impl Iterator<Item = (&NodeName, &watch::Sender<Follower>)> {
         let groups = self.group_of.get(node).map(|group| self.all_needs(group)).unwrap_or_default();
-        let is_needed = move |name: &NodeName| self.group_of.get(name).is_some_and(|group| groups.contains(group));
-        self.followers.iter().filter(move |(name, _)| *name != node && is_needed(name))
+        let needed = groups.into_iter().flat_map(|group| self.nodes_of(&group));
+        needed.filter(move |name| *name != node).filter_map(|name| self.followers.get_key_value(name))
     }
 
     /// The direct and indirect needs of a group.

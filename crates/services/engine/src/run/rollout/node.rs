@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_api::{OwnerLogin, RevokeRequest, TrialOrder, TrialStage, TrialTerms};
 use muster_plan::Verb;
 use muster_store::{FormerRecord, TrialRecord};
-use muster_types::{NodeName, Phase, fold};
+use muster_types::{NodeName, Phase};
 
 use super::agent::TrialAgent;
 use super::confirmation::{self, Subject, agent_of, log_in};
@@ -53,9 +53,9 @@ pub(crate) async fn wait_for_batch(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let batches = &node.run.batches;
     let earlier = batches.before(&node.action.group, node.name());
     let Some(last) = earlier.last() else { return Ok(()) };
-    let reason = format!("batch {} of the rollout, after {}", earlier.len() + 1, fold(last));
+    let reason = format!("batch {} of the rollout, after {}", earlier.len() + 1, last.name);
     node.run.emitter.phase(node.name(), Phase::Planned, &reason, "").await;
-    follow_during(node, batches.wait_for(earlier)).await
+    follow_during(node, super::batches::wait_for(earlier)).await
 }
 
 /// Runs after all waits, before the first change. The error is the node at which the rollout has stopped.

@@ -19,7 +19,7 @@ pub(crate) async fn judge(
 ) {
     let rollout = run.rollout;
     let nodes = run.batches.nodes();
-    run.batches.wait_for(std::slice::from_ref(&nodes)).await;
+    run.batches.wait_for_all().await;
 
     let refusing = rollout.safeguards.refusals.keys().next();
     if let Some(node) = refusing.filter(|_| !rollout.groups.is_empty()) {
