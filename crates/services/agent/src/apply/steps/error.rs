@@ -158,7 +158,8 @@ impl StepError {
                 "install them on the host, whose /usr the node uses, or choose another image for the node"
             }
             Self::NoWayOut { .. } => {
-                "replace this node with `muster up --replace`: the provider then installs the packages into its image"
+                "give the node a route to them, or use an image that contains the packages; if Muster builds the \
+                 node's image, `muster up --replace` creates a new node that has them"
             }
             Self::NoPackageManager { .. } => "install them yourself, or use an image that contains them",
             Self::Exit { .. } => "see its output for the reason",
