@@ -15,6 +15,8 @@ const DAEMON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugins/libvirt
 const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugins/libvirt_guest.sh");
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
 const IMAGE: &str = "debian-12.qcow2";
+/// They read the id of the boot over SSH, which the small guest lacks.
+const CASES_WITH_LOGIN: [&str; 2] = ["stop_and_start_keep_the_address", "a_reboot_keeps_address_and_data"];
 
 /// Returns the last arguments of the daemon's script, and may write files to the folder.
 type Guest = fn(&Qemu, &Path) -> Vec<OsString>;
@@ -84,15 +86,30 @@ fn the_guide_makes_a_virtual_machine_a_ready_node() {
     with_daemon(debian, |sandbox| drop(guide::run(sandbox, GUIDE)));
 }
 
+/// Runs cases of the contract, none of which may fail.
+fn assert_passes(guest: Guest, cases: &[&str], expected: usize) {
+    with_daemon(guest, |sandbox| {
+        let only = cases.join(",");
+        let test =
+            sandbox.start(&["provider", "test", "libvirt", "--image", IMAGE, "--only", &only, "--yes", "--json"]);
+        let result = test.wait_within(Duration::from_mins(45)).success().json();
+        let passed = result["cases"].as_array().unwrap().iter().filter(|case| case["result"] == "passed").count();
+        assert_eq!(passed, expected, "{result}");
+        figure("contract-cases-with-libvirt", passed);
+    });
+}
+
 #[test]
 #[ignore = "soak plugins"]
 fn the_contract_holds() {
-    with_daemon(small, |sandbox| {
-        let test = sandbox.start(&["provider", "test", "libvirt", "--image", IMAGE, "--yes", "--json"]);
-        let result = test.wait_within(Duration::from_hours(1)).success().json();
-        let passed = result["cases"].as_array().unwrap().iter().filter(|case| case["result"] == "passed");
-        // The others need injected faults, shared folders, or a probe that stores data.
-        assert_eq!(passed.count(), 19, "{result}");
-        figure("contract-cases-with-libvirt", 19);
-    });
+    let mut cases = muster_provider::contract::names();
+    cases.retain(|case| !CASES_WITH_LOGIN.contains(case));
+    // The others need injected faults, shared folders, or a probe that stores data.
+    assert_passes(small, &cases, 17);
+}
+
+#[test]
+#[ignore = "soak plugins"]
+fn the_contract_holds_for_restarts() {
+    assert_passes(debian, &CASES_WITH_LOGIN, 2);
 }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Writes a disk for the small guest of the testkit. It gets an address by DHCP, answers on the ports of the agent and of
-# sshd if it has found user data, and obeys the power button. The contract needs no more of a machine.
+# sshd if it has found user data, and obeys the power button. Most cases of the contract need no more.
 # Arguments: a static BusyBox, and the file to write.
 set -eu
 root=$2.root
