@@ -15,6 +15,7 @@ fn quick_known_failures_still_fail() {
 const REPAIRED: &[&str] = &[
     "sandbox: up store=1 team=2; up store=0 team=0",
     "sandbox: up app=1; expire",
+    "hosts: up edition=1 runcmd=1; up runcmd=0",
     "sandbox: up edition=1 bob=1; fail:command bob=0 runcmd=1 job=1; back",
     "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
     "sandbox: up store=1 cleanup=1 bob=1; up cleanup=0 bob=0",
@@ -96,18 +97,35 @@ fn slow_known_failures_still_fail() {
     assert_still_failing(|entry| entry.slow);
 }
 
-#[test]
-#[ignore = "soak recipe-edits"]
-fn every_setting_is_set_changed_and_removed() {
+/// In one test, all features would take too long, and a failure would repeat all of them.
+macro_rules! parts {
+    ($($name:ident: $letters:expr,)*) => {
+        $(#[test]
+        #[ignore = "soak recipe-edits"]
+        fn $name() {
+            set_change_and_remove_every_setting(&$letters);
+        })*
+    };
+}
+
+parts! {
+    every_setting_of_features_a_to_c: ..'d',
+    every_setting_of_features_d_to_l: 'd'..'m',
+    every_setting_of_features_m_to_r: 'm'..'s',
+    every_setting_of_features_s_to_z: 's'..,
+}
+
+/// Tries the features whose names begin with one of the letters.
+fn set_change_and_remove_every_setting(letters: &impl std::ops::RangeBounds<char>) {
     let chosen = std::env::var("MUSTER_EDITS_FEATURES").ok();
     let mut sequences = Vec::new();
-    for (name, feature) in FEATURES.iter() {
+    for (name, feature) in FEATURES.iter().filter(|(name, _)| name.starts_with(|first| letters.contains(&first))) {
         if chosen.as_ref().is_none_or(|names| names.split(',').any(|chosen| chosen == name)) {
             sequences.extend(feature.machines.iter().map(|machines| generate::systematic(feature, *machines)));
             sequences.push(generate::with_edition(generate::systematic(feature, *feature.machines.last().unwrap())));
         }
     }
-    assert!(!sequences.is_empty(), "MUSTER_EDITS_FEATURES names no feature");
+    assert!(!sequences.is_empty(), "MUSTER_EDITS_FEATURES names no feature of this part");
     muster_testkit::figure("sequences", sequences.len());
     assert_all_known(&run_all(|number| sequences.get(number).cloned()));
 }

@@ -50,10 +50,12 @@ inherit() {
     [ -z "$records" ] || printf '%s\n' "$records" | cat >"$home/handover.json"
 }
 
-# Whether a configuration has been applied. Agents before version 0.3 wrote `made` and `files`.
+# Whether a configuration has been applied, or an earlier one has left something.
+# Agents before version 0.3 wrote `made` and `files`.
 has_changes() {
     [ -d "$home/changes" ] || [ -e "$home/made" ] || [ -n "$(ls -A "$home/files" 2>/dev/null)" ] ||
-        [ -e "$data/certificates.json" ] || grep -qsE 'runcmd|bootcmd|users|groups|passw|reload|upgrade' "$data/apply/journal"
+        [ -e "$data/certificates.json" ] || grep -qs '"effect":' "$data/apply/removed.json" ||
+        grep -qsE 'runcmd|bootcmd|users|groups|passw|reload|upgrade' "$data/apply/journal"
 }
 
 # Prints the services and the software of recipes that remain. A unit whose drop-in remains needs its record to start.
