@@ -39,6 +39,11 @@ impl Machine {
             return None;
         }
 
+        // The root of a container on a machine may be a folder of that machine's root.
+        if !fs_err::read_to_string(format!("/proc/{pid}/mountinfo")).ok()?.contains(" / / ") {
+            return None;
+        }
+
         let mounts = fs_err::read_to_string(format!("/proc/{pid}/mounts")).ok()?;
         let root = mounts.lines().find_map(|line| line.strip_prefix("overlay / overlay "))?;
         let option = |name: &str| root.split([',', ' ']).find_map(|option| option.strip_prefix(name));
