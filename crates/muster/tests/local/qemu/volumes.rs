@@ -104,6 +104,8 @@ fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_di
     setup.sh("store-1", "echo new >/srv/first/note");
     setup.refuses("node snapshot restore store-1 early --yes", "--allow-destroy=store-1");
     setup.muster("node snapshot restore store-1 early --yes --allow-destroy=store-1").success();
+    // The boot does not wait for a volume.
+    setup.sh("store-1", "timeout 100 sh -c 'until mountpoint --quiet /srv/first; do sleep 1; done'");
     assert_eq!(setup.sh("store-1", "cat /srv/first/note; umount /srv/first; sed -i /first/d /etc/fstab"), "old\n");
 
     setup.muster("volume mount logs /srv/second").success();
