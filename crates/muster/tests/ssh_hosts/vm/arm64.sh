@@ -17,7 +17,7 @@ cat >cluster.yaml <<END
 cluster: lab
 edition: 2027
 ssh: { config: $SSH_CONFIG }
-failover: { lease: 30s }
+failover: { lease: 30s, prefer: safety }
 groups:
   intel: { hosts: [a1] }
 END
