@@ -32,6 +32,7 @@ mount -t devtmpfs dev /dev
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t cgroup2 cgroup /sys/fs/cgroup
+for folder in /var/lib /usr/local/bin; do mount -t tmpfs -o mode=755 disk $folder; done
 for module in /modules/*; do insmod $module; done
 hostname arm
 ip link set lo up
