@@ -3,6 +3,8 @@
 use crate::{Node, Scalar, Style, Tree, scalar, yaml};
 
 const INDENT: usize = 2;
+/// YAML allows a longer key only after `? `, on a line of its own.
+const IMPLICIT_KEY_MAX: usize = 1024;
 
 /// Writes a tree as a block-style document that ends with a newline. Multi-line strings become literal blocks.
 pub fn emit(tree: &Tree) -> String {
@@ -23,12 +25,7 @@ fn mapping(out: &mut String, tree: &Tree, indent: usize) {
         if index > 0 {
             pad(out, indent);
         }
-        if is_plain_key(&key.text) {
-            out.push_str(&key.text);
-        } else {
-            quoted(out, &key.text);
-        }
-        out.push(':');
+        mapping_key(out, &key.text, indent);
         match &child.node {
             Node::Map(entries) if !entries.is_empty() => {
                 out.push('\n');
@@ -47,6 +44,21 @@ fn mapping(out: &mut String, tree: &Tree, indent: usize) {
             }
         }
     }
+}
+
+fn mapping_key(out: &mut String, text: &str, indent: usize) {
+    let start = out.len();
+    if is_plain_key(text) {
+        out.push_str(text);
+    } else {
+        quoted(out, text);
+    }
+    if out[start..].chars().count() > IMPLICIT_KEY_MAX {
+        out.insert_str(start, "? ");
+        out.push('\n');
+        pad(out, indent);
+    }
+    out.push(':');
 }
 
 fn sequence(out: &mut String, tree: &Tree, indent: usize) {

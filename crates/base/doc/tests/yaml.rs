@@ -322,3 +322,15 @@ fn comments_are_found_where_they_are_comments() {
     let found: Vec<&str> = comments(&sources, id).iter().map(|span| &text[span.start..span.end]).collect();
     assert_eq!(found, ["# first", "# one", "# before d", "# item", "# last"]);
 }
+
+#[test]
+fn long_keys_are_read_back() {
+    let keys = (1018..1028).flat_map(|length| ["k".repeat(length), "ü".repeat(length), "\\t".repeat(length / 2)]);
+    for key in keys {
+        for value in ["1", "[a, b]", "{ a: b }", r#""a\nb\n""#] {
+            let document = format!(r#"[{{ ? "{key}" : {value}, next: 2 }}]"#);
+            let (_, tree) = good(&document);
+            assert!(good(&emit(&tree)).1.same(&tree), "{document}");
+        }
+    }
+}
