@@ -38,13 +38,14 @@ const HASH: &str = r#"hash() {
 "#;
 
 /// Prints `there` if the host has the file, or else how to unpack it and the free disk space in KiB.
+/// `df` knows no size of some file systems in memory.
 const PROBE_SCRIPT: &str = r#"if [ -f "$f" ] && [ "$(hash "$f")" = "$sha" ]; then
     [ "$(stat -c %a "$f")" = "$mode" ] || chmod "$mode" "$f"; echo there; exit
 fi
 umask 022; d=$(dirname "$f"); mkdir -p "$d" || exit 1
 rm -f "$f".new.[0-9]*
 if command -v gzip >/dev/null 2>&1; then printf 'gzip '; else printf 'plain '; fi
-df -Pk "$d" | awk 'NR == 2 { print $4 }'
+df -Pk "$d" | awk 'NR == 2 && $2 > 0 { print $4 }'
 "#;
 
 /// Verifies the output of the function `content`, and replaces the old file with it atomically.
@@ -136,6 +137,7 @@ impl Session {
         let words: Vec<&str> = answer.split_whitespace().collect();
         let (unpack, free) = match words[..] {
             ["there"] => return Ok(None),
+            [unpack @ ("gzip" | "plain")] => (unpack, None),
             [unpack, free] => (unpack, free.parse::<u64>().ok()),
             _ => return Err(SshError::new(self.name(), Problem::Failed, format!("it said `{}`", answer.trim()))),
         };

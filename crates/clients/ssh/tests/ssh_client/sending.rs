@@ -29,6 +29,19 @@ async fn a_file_travels_once() {
 }
 
 #[tokio::test]
+async fn a_file_system_of_unknown_size_is_not_full() {
+    let place = Lab::new(1, 0);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs_err::write(&file, "text").unwrap();
+    let payload = Payload::of_file(file.path()).await.unwrap();
+    let session = place.client.connect(&Target::new("a1")).await.unwrap();
+    place.hosts.run("a1", "mkdir /memory; mount -t ramfs memory /memory");
+
+    session.send(&payload, &RemoteFile { path: "/memory/file".to_owned(), mode: 0o600 }).await.unwrap();
+    assert_eq!(place.hosts.run("a1", "cat /memory/file"), "text");
+}
+
+#[tokio::test]
 async fn disks_that_are_full_or_read_only_are_named() {
     let place = Lab::new(1, 0);
     let folder = tempfile::tempdir().unwrap();
