@@ -78,12 +78,16 @@ roles:
       /etc/caddy/routes: { template: routes.j2 }
       /etc/caddy/watch-routes: { source: watch-routes.sh, mode: "0755" }
       /etc/systemd/system/proxy-routes.service: { source: routes.service }
+      /etc/systemd/system/proxy-connections.service: { source: connections.service }
     check: { source: check-server.sh }
     on_remove: rm -f /run/proxy-drained*
     reload:
       - name: proxy-routes
         files: [/etc/caddy/watch-routes, /etc/systemd/system/proxy-routes.service]
         command: systemctl daemon-reload && systemctl enable --quiet proxy-routes && systemctl restart proxy-routes
+      - name: proxy-connections
+        files: [/etc/systemd/system/proxy-connections.service]
+        command: systemctl daemon-reload && systemctl enable --quiet --now proxy-connections
     units:
       caddy: { files: [/etc/caddy/Caddyfile, /etc/caddy/write-logins], before: /etc/caddy/write-logins, on_change: reload }
     health:
@@ -177,6 +181,8 @@ test:
       undone:
         - { on: front-1, command: "! test -s /run/muster/warnings/proxy-routes" }
         - { on: "@web", command: "! nft list table inet muster_proxy | grep 8002" }
-  removed: { on: "@web", command: "! nft list table inet muster_proxy" }
+  removed:
+    - { on: "@web", command: "! nft list table inet muster_proxy" }
+    - { on: front-1, command: "grep -x 0 /proc/sys/net/ipv4/tcp_migrate_req" }
   foreign_write: { on: front-1, command: "echo ':8081' >> /etc/caddy/Caddyfile" }
   foreign_verify: { on: front-1, command: "grep -x :8081 /etc/caddy/Caddyfile" }

@@ -66,6 +66,12 @@ refused 'has missed its resume hook' muster node resume web-1
 eventually '1 of 1 back in service' muster node resume web-1
 eventually '^web-1 web-2 web-3$' served -u max:second $who
 
+# Connections that arrive during a reload are served.
+on front-1 'for _ in $(seq 20); do systemctl reload caddy; done &
+    while kill -0 $! 2>/dev/null; do
+        curl -sS --fail-early --parallel --parallel-immediate -H "Connection: close" "http://front-1/[1-500]" || exit
+    done'
+
 # A request that ends its server's process is not repeated.
 expect 'HTTP/2 502' get -u max:second https://front-1/cgi-bin/crash
 [ "$(for node in web-1 web-2 web-3; do on $node 'cat /tmp/crashes || true'; done 2>/dev/null)" = once ]
