@@ -28,11 +28,17 @@ echo 127.0.0.1 localhost arm >etc/hosts
 cat >init <<'END'
 #!/bin/busybox sh
 /bin/busybox --install -s /bin
+if [ "$1" != switched ]; then
+    # Like other hosts, it gets a root file system that `df` lists.
+    mkdir /.disk
+    mount -t tmpfs -o mode=755 disk /.disk
+    cp -a /* /.disk
+    exec switch_root /.disk /init switched
+fi
 mount -t devtmpfs dev /dev
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t cgroup2 cgroup /sys/fs/cgroup
-for folder in /var/lib /usr/local/bin; do mount -t tmpfs -o mode=755 disk $folder; done
 for module in /modules/*; do insmod $module; done
 hostname arm
 ip link set lo up
