@@ -15,12 +15,16 @@ secrets:
 
 data:
   mount_point: { kind: disposable, paths: "{{ vars.mount_point }}" }
-  certificate: { kind: disposable, paths: /usr/lib/ssl/glusterfs.key }
+  certificate: { kind: disposable, paths: [/usr/lib/ssl/glusterfs.key, /etc/ssl/glusterfs.key] }
 packages: [glusterfs-client, fuse3]
 files:
   /usr/lib/ssl/glusterfs.ca: { template: ca.crt.j2 }
   /usr/lib/ssl/glusterfs.pem: { template: node.crt.j2 }
   /usr/lib/ssl/glusterfs.key: { template: node.key.j2, mode: "0600", needed_by_data: false }
+  # Debian 13 reads these instead. With both, a node also works after an upgrade of its system.
+  /etc/ssl/glusterfs.ca: { template: ca.crt.j2 }
+  /etc/ssl/glusterfs.pem: { template: node.crt.j2 }
+  /etc/ssl/glusterfs.key: { template: node.key.j2, mode: "0600", needed_by_data: false }
   /var/lib/glusterd/secure-access: { source: secure-access }
   /etc/glusterfs/settings: { template: settings.j2 }
   /etc/systemd/system/gluster-mount.service: { template: mount.service.j2 }
