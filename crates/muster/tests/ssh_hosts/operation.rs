@@ -1,6 +1,6 @@
 //! Daily work with hosts: the password, differences of files, updates of agents, and systems without GNU tools.
 
-use muster_testkit::SshHosts;
+use muster_testkit::{Sandbox, SshHosts, guide};
 
 use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
@@ -109,4 +109,12 @@ fn a_host_with_only_busybox_gets_files_users_and_commands() {
     assert_eq!(lab.hosts.run("a1", "hostname; cat /srv/made /etc/motd"), "a1\nstudent\nnew");
     assert_says(&lab.muster("down --yes").success(), &["remaining on a1: users student"]);
     assert_eq!(lab.hosts.run("a1", &format!("cat /etc/motd; {TRACES}")), "old\n");
+}
+
+#[test]
+fn a_host_has_one_worker_after_a_restart_of_its_agent_and_none_after_down() {
+    let hosts = SshHosts::with_program(1, &crate::program());
+    let _inside = hosts.enter();
+    let sandbox = Sandbox::new(crate::program()).with_variable("SSH_CONFIG", hosts.config().display().to_string());
+    guide::run_script(&sandbox, &guide::scripts(&["recipes/site/functions", "ssh_hosts/worker"]));
 }

@@ -5,6 +5,7 @@
 //! controller. The other end of that request is the task queue.
 
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use muster_api::{NO_QUEUE, NodeFacts, StatusReply, WorkerState};
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
@@ -45,6 +48,8 @@ const SOCKET: &str = "worker.sock";
 const ANSWER: Duration = Duration::from_secs(10);
 /// If no controller has asked for the worker for this long, it stops after its current tasks.
 const STOP_WITHOUT_CONTROLLER_AFTER: Duration = Duration::from_mins(5);
+/// How often the worker of an earlier agent is checked, which is not a child of this process.
+const POLL: Duration = Duration::from_millis(200);
 
 /// The kind of worker that the controller needs.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -84,6 +89,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
         wanted: watch::Sender::new(None),
         state: Mutex::new(WorkerState::Off),
     });
+    worker.replace_inherited();
     parts.status(Arc::clone(&worker));
     parts.routes(When::Enrolled, worker).post("/v1/worker", connect);
 }
@@ -125,6 +131,35 @@ impl StatusPart for Arc<Worker> {
 }
 
 impl Worker {
+    /// A worker outlasts a restart of the agent. It finishes its tasks before another one starts, since both would use all
+    /// resources of the node, and a drain waits for only one.
+    fn replace_inherited(self: &Arc<Self>) {
+        let recorded = fs_err::read_to_string(self.folder.join(PID)).ok().and_then(|text| text.parse().ok());
+        let Some(process) = recorded.map(Pid::from_raw) else { return };
+        *self.state.lock() = WorkerState::Running;
+
+        let worker = Arc::clone(self);
+        self.node.supervisor.spawn("inherited task worker", OnError::Log, async move {
+            if worker.runs_as(process) {
+                // It may just have ended.
+                kill(process, Signal::SIGUSR1).ok();
+            }
+            while worker.runs_as(process) {
+                tokio::time::sleep(POLL).await;
+            }
+            let removed = remove(&worker.folder.join(PID));
+            *worker.state.lock() = WorkerState::Off;
+            removed
+        });
+    }
+
+    /// Another program may have got the id since it was recorded.
+    fn runs_as(&self, process: Pid) -> bool {
+        let socket = self.folder.join(SOCKET);
+        let arguments = fs_err::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
+        arguments.split(|byte| *byte == 0).any(|argument| argument == socket.as_os_str().as_bytes())
+    }
+
     /// Makes sure that the worker runs, and waits for a connection from it. `None`: it does not need one now.
     async fn connection(self: &Arc<Self>, wanted: Wanted) -> Result<Option<UnixStream>, WorkerError> {
         let is_off = self.folder.join(OFF).exists();

@@ -1,4 +1,11 @@
 # Removes the agent with all that is its own, and fails if something of it stays.
+
+# Prints the processes of the workers that agents have started. They have sessions of their own.
+workers() {
+    ls -l /proc/[0-9]*/exe 2>/dev/null | sed -n "s|.* \\(/proc/[0-9]*\\)/exe -> $program.*|\\1/cmdline|p" |
+        xargs grep -lsF /run/muster/worker.sock /dev/null | cut -d/ -f3
+}
+
 ensure_init
 case $init in
 systemd)
@@ -15,6 +22,9 @@ openrc)
     fi ;;
 none) stop_agent all ;;
 esac
+# The remaining watchdog of a worker ends its tasks.
+for process in $(workers); do kill -KILL "$process" 2>/dev/null; done
+rm -f /run/muster/worker.pid /run/muster/worker.sock /run/muster/worker.off
 if grep -qs '^# muster-services: begin' /etc/hosts; then
     # Written in place, since it may be a mount point.
     others=$(sed '/^# muster-services: begin/,/^# muster-services: end/d' /etc/hosts) && printf '%s\n' "$others" >/etc/hosts

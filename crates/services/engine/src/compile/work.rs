@@ -14,7 +14,7 @@ const RESUME: Duration = Duration::from_mins(1);
 const LEAVE: &str = "mkdir -p -m 700 /run/muster && touch /run/muster/worker.off
 pid=$(cat /run/muster/worker.pid 2>/dev/null) && kill -USR1 \"$pid\" 2>/dev/null || exit 0
 echo 'waiting for the tasks that run on it'
-tail --pid=\"$pid\" -f /dev/null";
+while grep -qs worker \"/proc/$pid/cmdline\"; do sleep 0.2; done";
 const STAY: &str = "rm -f /run/muster/worker.off";
 
 /// They run after the hooks of the node's recipes.
