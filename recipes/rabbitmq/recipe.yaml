@@ -41,7 +41,7 @@ roles:
     units:
       rabbitmq-server: { files: [/etc/rabbitmq/rabbitmq.conf, /etc/rabbitmq/enabled_plugins] }
     hooks:
-      join: { command: "rabbitmq-queues --quiet grow rabbit@$(hostname -s) all" }
+      join: { command: "rm -f /etc/rabbitmq/conf.d/muster-founder.conf; rabbitmq-queues --quiet grow rabbit@$(hostname -s) all" }
       # Moves leaders and clients to the other nodes, if any stay.
       drain: { command: '[ "$MUSTER_REASON" = shutdown ] || rabbitmq-upgrade --quiet drain' }
       resume: { command: rabbitmq-upgrade --quiet revive }
