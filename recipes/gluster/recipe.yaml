@@ -21,7 +21,7 @@ files:
   /usr/lib/ssl/glusterfs.ca: { template: ca.crt.j2 }
   /usr/lib/ssl/glusterfs.pem: { template: node.crt.j2 }
   /usr/lib/ssl/glusterfs.key: { template: node.key.j2, mode: "0600", needed_by_data: false }
-  # Debian 13 reads these instead. With both, a node also works after an upgrade of its system.
+  # Debian 13 reads these instead. With both, a node still finds them after an upgrade of its system.
   /etc/ssl/glusterfs.ca: { template: ca.crt.j2 }
   /etc/ssl/glusterfs.pem: { template: node.crt.j2 }
   /etc/ssl/glusterfs.key: { template: node.key.j2, mode: "0600", needed_by_data: false }

@@ -23,7 +23,11 @@ openrc)
 none) stop_agent all ;;
 esac
 # The remaining watchdog of a worker ends its tasks.
-for process in $(workers); do kill -KILL "$process" 2>/dev/null; done
+for process in $(workers); do
+    # A container on this host may be a node with a worker of its own.
+    [ "$(readlink "/proc/$process/ns/pid")" = "$(readlink /proc/self/ns/pid)" ] || continue
+    kill -KILL "$process" 2>/dev/null
+done
 rm -f /run/muster/worker.pid /run/muster/worker.sock /run/muster/worker.off
 if grep -qs '^# muster-services: begin' /etc/hosts; then
     # Written in place, since it may be a mount point.
