@@ -47,6 +47,14 @@ expect '^0$' workers
 
 muster node resume lab-1
 start_task third
+
+# In another PID namespace, a process has the program and the argument by which `down` finds workers.
+at_host 'unshare --pid --fork /usr/local/lib/muster/muster serf agent --node container --bind 127.0.0.1:17946 \
+    --rpc-addr 127.0.0.1:17373 --tag socket=/run/muster/worker.sock >/tmp/container.log 2>&1 &'
+eventually running at_host 'cat /tmp/container.log'
+container=$(at_host 'pgrep --full "^[^ ]*muster serf agent --node container"')
 muster down --yes
+expect '^[RS]' at_host "ps -o stat= -p $container"
+at_host "kill -KILL $container"
 eventually '^0$' at_host 'pgrep --count --full "worke[r]|task-keepe[r]|/tmp/thir[d]"'
 at_host '! ls /run/muster/worker.*'
