@@ -32,8 +32,8 @@ start_task second
 expect '^1$' workers
 [ "$(at_host 'cat /run/muster/worker.pid')" != "$before" ]
 
-# A drain waits for the task of the earlier agent's worker, also with the `tail` of BusyBox.
-at_host 'ln -s /usr/bin/busybox /usr/local/bin/tail'
+# A drain waits for the task of the earlier agent's worker, also with the tools of BusyBox, which `down` then uses too.
+for tool in grep ls readlink sed tail xargs; do at_host "ln -s /usr/bin/busybox /usr/local/bin/$tool"; done
 restart_agent
 muster node drain lab-1 &
 drain=$!

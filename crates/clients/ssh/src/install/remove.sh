@@ -1,9 +1,10 @@
 # Removes the agent with all that is its own, and fails if something of it stays.
 
 # Prints the processes of the workers that agents have started. They have sessions of their own.
+# With `-F`, the `grep` of BusyBox would search only the first argument of a process.
 workers() {
     ls -l /proc/[0-9]*/exe 2>/dev/null | sed -n "s|.* \\(/proc/[0-9]*\\)/exe -> $program.*|\\1/cmdline|p" |
-        xargs grep -lsF /run/muster/worker.sock /dev/null | cut -d/ -f3
+        xargs grep -ls '/run/muster/worker\.sock' /dev/null | cut -d/ -f3
 }
 
 ensure_init
