@@ -20,6 +20,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
+/// How long an idle connection may take to become ready for a request.
+const READY_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Duplex for T {}
 
@@ -88,10 +91,7 @@ impl Pool {
         connect: impl Future<Output = Result<S, E>>,
         broken: impl Fn(hyper::Error) -> E,
     ) -> Result<(Response<Incoming>, Connection), E> {
-        while let Some(mut connection) = self.take() {
-            if connection.sender.ready().await.is_err() {
-                continue;
-            }
+        while let Some(mut connection) = self.take().await {
             match connection.try_send(request).await {
                 Ok(response) => return Ok((response, connection)),
                 // It is returned only if the server had closed the connection before the request was written.
@@ -104,8 +104,23 @@ impl Pool {
         Ok((response, connection))
     }
 
-    /// The open connection that was used last.
-    pub fn take(&self) -> Option<Connection> {
+    /// The connection that was used last, of those that are ready for a request.
+    ///
+    /// One whose server has answered before the end of an upload may never become ready: the server need not read the rest, and
+    /// hyper can miss the moment at which it has.
+    pub async fn take(&self) -> Option<Connection> {
+        loop {
+            let mut connection = self.take_newest()?;
+            if connection.unused.is_some() {
+                return Some(connection);
+            }
+            if let Ok(Ok(())) = tokio::time::timeout(READY_TIMEOUT, connection.sender.ready()).await {
+                return Some(connection);
+            }
+        }
+    }
+
+    fn take_newest(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
         idle.retain(|(connection, since)| since.elapsed() < self.idle_max && !connection.sender.is_closed());
         idle.pop_back().map(|(connection, _)| connection)

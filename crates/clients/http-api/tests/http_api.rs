@@ -188,6 +188,30 @@ async fn connections_are_kept_and_renewed() {
 }
 
 #[tokio::test]
+async fn an_upload_that_is_refused_early_does_not_block_the_next_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let server = async {
+        let mut open = Vec::new();
+        for status in ["404 Not Found", "200 OK"] {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream.write_all(format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").as_bytes()).await.unwrap();
+            open.push(stream);
+        }
+        open
+    };
+    let requests = async {
+        let client = HttpClient::new(ClientSettings::default());
+        // More than the buffers of both sockets hold.
+        let upload = Request { body: vec![0; 256 << 20].into(), ..Request::new(Method::PUT, &url).unwrap() };
+        assert_eq!(client.send(upload).await.unwrap().status, StatusCode::NOT_FOUND);
+        assert_eq!(client.send(get(&url)).await.unwrap().status, StatusCode::OK);
+    };
+    tokio::join!(server, requests);
+}
+
+#[tokio::test]
 async fn a_self_signed_certificate_of_a_ca_is_trusted_for_its_own_names_only() {
     let (files, key) = (Certificates::new(), KeyPair::generate().unwrap());
     let mut parameters = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

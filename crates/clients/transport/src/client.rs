@@ -229,7 +229,7 @@ impl AgentClient {
 
     async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T, TransportError> {
         let limits = &self.shared.limits;
-        if let Some(mut connection) = self.pool.take() {
+        if let Some(mut connection) = self.pool.take().await {
             match call.json(&mut connection, limits, &self.endpoint.node).await {
                 Err(error) if may_be_stale(&error) => {}
                 result => return self.keep_after(connection, result),
@@ -350,7 +350,7 @@ impl AgentClient {
     async fn upgraded(&self, call: Call) -> Result<Option<WorkerStream>, TransportError> {
         let node = &self.endpoint.node;
         let call = Call { method: Method::POST, ..call }.under(&self.shared);
-        let mut connection = match self.pool.take() {
+        let mut connection = match self.pool.take().await {
             Some(connection) => connection,
             None => self.open().await?,
         };
@@ -365,7 +365,7 @@ impl AgentClient {
 
     async fn events<T: DeserializeOwned>(&self, call: Call) -> Result<EventStream<T>, TransportError> {
         let limits = &self.shared.limits;
-        if let Some(mut connection) = self.pool.take() {
+        if let Some(mut connection) = self.pool.take().await {
             match call.send(&mut connection, limits, &self.endpoint.node).await {
                 Err(error) if may_be_stale(&error) => {}
                 result => return Ok(self.event_stream(result?, connection, call.operation)),

@@ -188,7 +188,7 @@ impl ControllerClient {
 
     async fn json<T: DeserializeOwned>(&self, call: Call, may_repeat: bool) -> Result<T, TransportError> {
         let (limits, node, call) = (&self.shared.limits, &self.shared.name, self.signed(call));
-        if let Some(mut connection) = self.pool.take().filter(|_| may_repeat) {
+        if let Some(mut connection) = self.pool.take().await.filter(|_| may_repeat) {
             match call.json(&mut connection, limits, node).await {
                 // The connection was closed meanwhile.
                 Err(TransportError::Closed { .. }) => {}
