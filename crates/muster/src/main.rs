@@ -87,6 +87,10 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         {
             return Ok(status);
         }
+        if execution.order.is_some() && matches!(execution.route, declaration::Route::Change(_)) {
+            // It may change documents without taking a lease.
+            muster_cluster::state::format::convert(&context.paths)?;
+        }
         Box::pin(audit::recorded(execution.order, context, async || run_when_unlocked(command, context).await)).await
     };
     let result = with_runtime(REGISTRY, printer.clone(), global.cluster.clone(), work);

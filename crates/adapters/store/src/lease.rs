@@ -198,8 +198,9 @@ fn unreleased(connection: &Connection) -> Result<Vec<Held>, Fault> {
 }
 
 fn write(connection: &Connection, held: Held) -> Result<Lease, Fault> {
-    let sql = "INSERT INTO lease (cluster, generation, holder) VALUES (?1, ?2, ?3)
-               ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, holder = excluded.holder";
+    let sql = "INSERT INTO lease (cluster, generation, holder, format) VALUES (?1, ?2, ?3, 4)
+               ON CONFLICT (cluster) DO UPDATE
+               SET generation = excluded.generation, holder = excluded.holder, format = excluded.format";
     let (text, lease) = (serde_json::to_string(&held)?, held.lease);
     connection.execute(sql, params![lease.cluster.as_str(), integer(lease.generation.0)?, text])?;
     Ok(lease)

@@ -119,6 +119,16 @@ pub async fn record<T: HasStatus>(
     result
 }
 
+/// The same for a change of CAs, operators or access, which belongs to no cluster and so takes no lease.
+pub async fn record_change<T: HasStatus>(
+    context: &Context,
+    action: String,
+    work: impl AsyncFnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    crate::state::format::convert(&context.paths)?;
+    record(context, None, action.into(), work).await
+}
+
 /// A logged action that has not ended yet.
 struct OpenAction {
     action: Action,

@@ -139,11 +139,13 @@ impl Context {
     }
 
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
+        let paths = self.paths.clone();
+        let convert = move || crate::state::format::convert(&paths);
         if let Some(server) = self.shared()? {
-            return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?));
+            return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?.with_conversion(convert)));
         }
         muster_stdx::create_private_dir(&self.paths.state)?;
         migration::run(&self.paths)?;
-        Ok(Arc::new(SqlStore::open(&self.paths.database())?))
+        Ok(Arc::new(SqlStore::open(&self.paths.database())?.with_conversion(convert)))
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use muster_store::{Durability, StoreError};
 
-use crate::postgres::{Client, Server};
+use crate::postgres::{Client, Server, migrations};
 use crate::{Error, Lock, Row, Schema, ToParameter, sqlite};
 
 pub struct Connection(Backend);
@@ -32,6 +32,42 @@ impl Connection {
 
     pub(crate) fn of_server(server: Server, lock: Lock) -> Self {
         Self(Backend::Postgres(Client::new(server, lock)))
+    }
+
+    /// The version of the tables, if migrations are still [deferred](Schema::deferred).
+    pub fn earlier_version(&self, schema: &Schema) -> Result<Option<usize>, Error> {
+        let (applied, all) = match &self.0 {
+            Backend::Sqlite { file, .. } => (sqlite::version_of(file)?.0 as usize, schema.sqlite),
+            Backend::Postgres(client) => (migrations::applied(client, schema.lock)?, schema.postgres),
+        };
+        Ok((applied < all.len()).then_some(applied))
+    }
+
+    /// Applies the deferred migrations, unless `check` fails. Nobody else writes between the two. Returns whether there were any.
+    pub fn finish_migration(
+        &self,
+        schema: &Schema,
+        check: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<bool, StoreError> {
+        if self.earlier_version(schema)?.is_none() {
+            return Ok(false);
+        }
+
+        self.begin_exclusive()?;
+        let migrate = || -> Result<bool, StoreError> {
+            // Another process may have been faster.
+            let Some(applied) = self.earlier_version(schema)? else { return Ok(false) };
+            check()?;
+            match &self.0 {
+                Backend::Sqlite { file, .. } => sqlite::apply_migrations(file, schema, applied).map_err(Error::from)?,
+                Backend::Postgres(client) => migrations::apply(client, schema.lock, schema.postgres, applied)?,
+            }
+            self.commit()?;
+            Ok(true)
+        };
+        let result = migrate();
+        self.rollback();
+        result
     }
 
     /// For what only `SQLite` has.

@@ -10,6 +10,9 @@ pub struct Schema {
     pub application_id: i32,
     pub sqlite: &'static [&'static str],
     pub postgres: &'static [&'static str],
+    /// The number of migrations at the end of both lists without which the tables can be read. If only these are missing, they
+    /// wait for [`Connection::finish_migration`], so that reading does not lock out the previous version.
+    pub deferred: usize,
     /// The tables that both systems have.
     pub tables: &'static [Table],
 }

@@ -132,7 +132,8 @@ fn migrate(mut connection: Connection, path: &Path, schema: &Schema) -> Result<C
     let sql = |source| open_error(path, Cause::of(source));
     // The usual case only reads: a command that only reads must not wait for one that writes.
     let (version, application) = version_of(&connection).map_err(sql)?;
-    if version == known && application == schema.application_id {
+    let is_readable = version <= known && version as usize + schema.deferred >= schema.sqlite.len();
+    if is_readable && application == schema.application_id {
         return Ok(connection);
     }
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sql)?;
@@ -144,13 +145,18 @@ fn migrate(mut connection: Connection, path: &Path, schema: &Schema) -> Result<C
     if version > known {
         return Err(StoreError::Newer { path: path.display().to_string(), found: version, known });
     }
-    for migration in &schema.sqlite[version as usize..] {
-        transaction.execute_batch(migration).map_err(sql)?;
-    }
-    transaction.pragma_update(None, "application_id", schema.application_id).map_err(sql)?;
-    transaction.pragma_update(None, "user_version", known).map_err(sql)?;
+    apply_migrations(&transaction, schema, version as usize).map_err(sql)?;
     transaction.commit().map_err(sql)?;
     Ok(connection)
+}
+
+/// Needs a transaction.
+pub(crate) fn apply_migrations(connection: &Connection, schema: &Schema, applied: usize) -> rusqlite::Result<()> {
+    for migration in &schema.sqlite[applied..] {
+        connection.execute_batch(migration)?;
+    }
+    connection.pragma_update(None, "application_id", schema.application_id)?;
+    connection.pragma_update(None, "user_version", u32::try_from(schema.sqlite.len()).expect("few migrations"))
 }
 
 pub fn version_of(connection: &Connection) -> rusqlite::Result<(u32, i32)> {

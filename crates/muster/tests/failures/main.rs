@@ -6,6 +6,7 @@ mod chaos;
 mod cluster_file;
 mod codes;
 mod ends;
+mod format;
 mod migration;
 mod owners;
 mod released;

@@ -329,6 +329,11 @@ impl StoreError {
     }
 }
 
+impl StoreError {
+    /// What the user can do about [`Self::UsedByOlder`].
+    pub const OLDER_HINT: &str = "let commands finish, stop all older controllers, and restart `muster serve` with this version; nodes keep running";
+}
+
 impl From<StoreError> for std::io::Error {
     fn from(error: StoreError) -> Self {
         Self::other(error)

@@ -133,8 +133,8 @@ fn a_newer_version_is_refused() {
     drop(place.open());
     Connection::open(place.path()).unwrap().pragma_update(None, "user_version", 7).unwrap();
     let (error, reported) = refusal(&place.path());
-    assert!(matches!(error, StoreError::Newer { found: 7, known: 3, .. }), "{error:?}");
-    assert!(reported.contains("newer version (7; this one knows 3)"), "{reported}");
+    assert!(matches!(error, StoreError::Newer { found: 7, known: 4, .. }), "{error:?}");
+    assert!(reported.contains("newer version (7; this one knows 4)"), "{reported}");
 }
 
 #[test]

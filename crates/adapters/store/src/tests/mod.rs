@@ -3,6 +3,7 @@
 mod batches;
 mod events;
 mod files;
+mod formats;
 mod leases;
 mod postgres;
 mod power;

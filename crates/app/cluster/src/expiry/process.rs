@@ -4,6 +4,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use muster_app::paths::Paths;
 use muster_stdx::{FileLock, LockMode};
@@ -11,6 +12,8 @@ use muster_sys::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
+
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The process may run for a long time, so it gets only these variables and those of a shared database, and no other passwords.
 const ENVIRONMENT: [&str; 23] = [
@@ -44,6 +47,8 @@ const ENVIRONMENT: [&str; 23] = [
 pub struct Identity {
     pub pid: u32,
     pub(crate) start_ticks: u64,
+    /// That of its program; `None` before 0.4.
+    pub(crate) version: Option<String>,
 }
 
 pub(crate) fn lock_file(paths: &Paths) -> PathBuf {
@@ -63,6 +68,7 @@ pub fn take(path: &Path) -> io::Result<Option<FileLock>> {
 
 /// Starts the process that removes expired clusters, unless it is running.
 pub fn ensure(paths: &Paths) -> io::Result<()> {
+    stop_if_locked_out(paths)?;
     match take(&lock_file(paths))? {
         None => Ok(()),
         Some(lock) => {
@@ -74,6 +80,7 @@ pub fn ensure(paths: &Paths) -> io::Result<()> {
 
 /// Like `ensure`, but also makes the process check again immediately, because an expiry has changed.
 pub fn call(paths: &Paths) -> io::Result<()> {
+    stop_if_locked_out(paths)?;
     match take(&lock_file(paths))? {
         None => wake(paths),
         Some(lock) => {
@@ -81,6 +88,25 @@ pub fn call(paths: &Paths) -> io::Result<()> {
             start(paths)
         }
     }
+}
+
+/// Another computer may have converted a shared state, in which the process of version 0.3 can then remove nothing.
+fn stop_if_locked_out(paths: &Paths) -> io::Result<()> {
+    match holder(paths)? {
+        Some(old) if old.version.is_none() && crate::state::format::is_converted(paths)? => stop(paths, &old),
+        _ => Ok(()),
+    }
+}
+
+/// Waits a short time for its lock to become free.
+pub(crate) fn stop(paths: &Paths, running: &Identity) -> io::Result<()> {
+    // It may have ended just now.
+    kill(Pid::from_raw(running.pid.cast_signed()), Signal::SIGTERM).ok();
+    let until = Instant::now() + END_TIMEOUT;
+    while take(&lock_file(paths))?.is_none() && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
 }
 
 pub(crate) fn wake(paths: &Paths) -> io::Result<()> {

@@ -150,7 +150,8 @@ pub async fn run(context: &Context) -> Result<ExitStatus, Failure> {
     while has_terms(context).await? {
         let Some(lock) = take(&path)? else { return Ok(ExitStatus::DONE) };
         let pid = std::process::id();
-        let identity = Identity { pid, start_ticks: process::start_ticks(pid)? };
+        let version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        let identity = Identity { pid, start_ticks: process::start_ticks(pid)?, version };
         lock.set_len(0)?;
         (&*lock).rewind()?;
         (&*lock).write_all(&serde_json::to_vec(&identity).map_err(anyhow::Error::from)?)?;

@@ -7,14 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use muster_app::paths::Paths;
 use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic};
-use muster_store::{DocumentStore, Documents, Durability, Revision, Store as _, StoreError, StoredDocument, Write};
+use muster_store::{
+    DocumentStore, Documents, Durability, Lease, LeaseHolder, Revision, Store as _, StoreError, StoredDocument, Write,
+};
 use muster_store_sql::{SqlDocuments, SqlStore};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use super::holder::holder;
 use super::{backend, files};
@@ -22,7 +21,6 @@ use crate::expiry::process as reaper;
 
 /// The folder in the state folder that keeps the old state.
 pub(crate) const COPY: &str = "before-format-3";
-const REAPER_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The documents of a state folder, which is converted when they are first used, or those of the database that it belongs to.
 pub fn documents(paths: &Paths) -> Documents {
@@ -37,15 +35,8 @@ pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
     }
     let folder = fs_err::File::open(&paths.state).map_err(failed)?;
     let _lock = FileLock::acquire(folder, LockMode::Exclusive).map_err(failed)?;
-    let me = holder("").map_err(|failure| failed(io::Error::other(failure.message())))?;
-    if let Some(leases) = muster_store_sql::leases_of_old_format(&paths.database(), &me)? {
-        if controller_runs(paths).map_err(failed)? {
-            return Err(StoreError::UsedByOlder { user: "the controller".to_owned() });
-        }
-        if let Some(lease) = leases.first() {
-            let user = format!("`{}` (process {})", lease.holder.command, lease.holder.pid);
-            return Err(StoreError::UsedByOlder { user });
-        }
+    if let Some(leases) = muster_store_sql::leases_of_old_format(&paths.database(), &this_process()?)? {
+        refuse_older(controller_runs(paths).map_err(failed)?, &leases)?;
         copy_database(paths).map_err(failed)?;
     }
     // Older programs refuse the state from here on, so the files no longer change.
@@ -60,11 +51,26 @@ pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
     exported.into_iter().chain(others).try_for_each(|path| move_to_copy(&paths.state, path)).map_err(failed)
 }
 
-fn failed(source: io::Error) -> StoreError {
+pub(super) fn this_process() -> Result<LeaseHolder, StoreError> {
+    holder("").map_err(|failure| failed(io::Error::other(failure.message())))
+}
+
+pub(super) fn refuse_older(has_controller: bool, leases: &[Lease]) -> Result<(), StoreError> {
+    if has_controller {
+        return Err(StoreError::UsedByOlder { user: "the controller".to_owned() });
+    }
+    if let Some(Lease { holder, .. }) = leases.first() {
+        let user = format!("`{}` (process {} on {})", holder.command, holder.pid, holder.host);
+        return Err(StoreError::UsedByOlder { user });
+    }
+    Ok(())
+}
+
+pub(super) fn failed(source: io::Error) -> StoreError {
     StoreError::Io { operation: "convert the files of an older version", source: source.into() }
 }
 
-fn controller_runs(paths: &Paths) -> io::Result<bool> {
+pub(super) fn controller_runs(paths: &Paths) -> io::Result<bool> {
     match fs_err::File::open(paths.state.join("controller/lock")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         file => Ok(matches!(FileLock::try_acquire(file?, LockMode::Exclusive), Ok(None))),
@@ -103,12 +109,7 @@ fn import(state: &Path, old: &[PathBuf], documents: &Documents) -> io::Result<()
 pub(super) fn replace_reaper(paths: &Paths) -> io::Result<()> {
     let is_needed = reaper::lock_file(paths).exists();
     if let Some(old) = reaper::holder(paths)?.filter(|old| old.pid != std::process::id()) {
-        // It may have ended just now.
-        kill(Pid::from_raw(old.pid.cast_signed()), Signal::SIGTERM).ok();
-        let until = Instant::now() + REAPER_END_TIMEOUT;
-        while reaper::take(&reaper::lock_file(paths))?.is_none() && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        reaper::stop(paths, &old)?;
     }
     if is_needed { reaper::ensure(paths) } else { Ok(()) }
 }

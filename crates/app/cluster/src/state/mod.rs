@@ -6,6 +6,7 @@ pub mod backup;
 pub mod backup_log;
 pub mod controllers;
 mod files;
+pub mod format;
 pub(crate) mod holder;
 pub mod home;
 pub mod lock_wait;

@@ -19,7 +19,7 @@ use super::backend::{self, Configured, Marker};
 use super::files::{HISTORY, HOME};
 use super::holder::holder;
 use super::template_outputs::TemplateOutputs;
-use super::{home, migration, rollback};
+use super::{format, home, migration, rollback};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -78,6 +78,8 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
     let moved =
         Moved { place: server.location(), clusters: backend::count_clusters(&target)?, configuration, old_files };
     backend::switch_to(paths, Some((configured, server)));
+    // Version 0.3 may have created the tables.
+    format::convert(paths)?;
     migration::replace_reaper(paths)?;
     Ok(moved)
 }
@@ -102,7 +104,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     let old_files = retire(paths)?;
     let Files { records, documents, queue } = Files::open(paths)?;
     let copy = || -> Result<(), Error> {
-        records.transaction(Durability::PowerFailure, || copy_records(&source, &records))?;
+        records.transaction(Durability::PowerFailure, || RECORDS.copy(&source, &records))?;
         documents.transaction(Durability::PowerFailure, || DOCUMENTS.copy(&source, &documents))?;
         queue.begin(Durability::PowerFailure)
     };
@@ -169,7 +171,8 @@ fn upload(files: &Files, target: &Connection, folder: String, context: &Context)
     }
     let copy = || -> Result<(), Failure> {
         files.freeze()?;
-        copy_records(&files.records, target)
+        RECORDS
+            .copy(&files.records, target)
             .and_then(|()| DOCUMENTS.copy(&files.documents, target))
             .map_err(failure)?;
         move_queue(&files.queue, target, &paths.tasks()).map_err(anyhow::Error::from)?;
@@ -183,11 +186,6 @@ fn upload(files: &Files, target: &Connection, folder: String, context: &Context)
     };
     files.thaw()?;
     Err(result)
-}
-
-fn copy_records(from: &Connection, to: &Connection) -> Result<(), Error> {
-    RECORDS.copy(from, to)?;
-    to.execute("UPDATE lease SET holder = NULL", &[])
 }
 
 impl Files {

@@ -49,12 +49,13 @@ pub(super) struct Elected {
     pub(super) address: SocketAddr,
 }
 
-/// Opens the state. If the folder has used a database before, this waits for it. Returns false if it was interrupted.
+/// Opens and converts the state. If the folder has used a database before, this waits for it. Returns false if it was interrupted.
 pub(super) async fn wait_for_state(token: &CancellationToken, context: &Context) -> Result<bool, Failure> {
     let (mut backoff, mut has_told) = (Backoff::new(POLL_INTERVAL, POLL_INTERVAL).cancelled_by(token), false);
     loop {
         let writable = |server: Option<Server>| server.as_ref().map_or(Ok(()), Server::rehearse).map_err(failure);
-        match context.store().and_then(|_| context.shared()).and_then(writable) {
+        let opened = context.store().and_then(|_| context.shared()).and_then(writable);
+        match opened.and_then(|()| Ok(muster_cluster::state::format::convert(&context.paths)?)) {
             Ok(()) => return Ok(true),
             Err(failure) if !backend::is_outage(&failure) || !backend::is_marked(&context.paths) => {
                 return Err(failure);

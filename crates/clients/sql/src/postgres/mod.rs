@@ -7,6 +7,7 @@ mod codec;
 mod connect;
 mod keywords;
 mod leases;
+pub(crate) mod migrations;
 mod pool;
 mod pooler;
 mod runtime;

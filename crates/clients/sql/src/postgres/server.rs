@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::client::Client;
 use super::connect::{connect, successor};
+use super::migrations::migrate;
 use super::pool::Pool;
 use super::runtime;
 use super::settings::Settings;
@@ -55,7 +56,7 @@ impl Server {
         let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
         let client = Client::new(server.clone(), Lock::Leases);
         create_if_missing(&client)?;
-        migrate(&client, Lock::Leases, MIGRATIONS, &server.location())?;
+        migrate(&client, Lock::Leases, MIGRATIONS, 0, &server.location())?;
         server.identified(&client)
     }
 
@@ -103,7 +104,8 @@ impl Server {
     /// Creates or migrates the tables if necessary.
     pub fn connection(&self, schema: &Schema) -> Result<Connection, Error> {
         if !self.shared.migrated.lock().contains(&schema.lock) {
-            migrate(&Client::new(self.clone(), schema.lock), schema.lock, schema.postgres, &self.location())?;
+            let client = Client::new(self.clone(), schema.lock);
+            migrate(&client, schema.lock, schema.postgres, schema.deferred, &self.location())?;
             self.shared.migrated.lock().insert(schema.lock);
         }
         Ok(Connection::of_server(self.clone(), schema.lock))
@@ -283,26 +285,4 @@ fn create(client: &Client) -> Result<(), Error> {
         client.defer("INSERT INTO migration (part, applied) VALUES (0, 1)", &[])?;
     }
     Ok(())
-}
-
-fn migrate(client: &Client, lock: Lock, migrations: &[&str], location: &str) -> Result<(), Error> {
-    let (part, known) = (lock as i64, migrations.len());
-    let applied = || -> Result<usize, Error> {
-        let rows = client.run("SELECT applied FROM migration WHERE part = ?1", params![part], true)?.rows;
-        let found = rows.first().map_or(Ok(0), |row| row.get::<u32>(0))? as usize;
-        if found > known {
-            let message =
-                format!("the state in {location} was written by a newer version ({found}; this one knows {known})");
-            return Err(Error::unusable(message, "use the newer version of muster"));
-        }
-        Ok(found)
-    };
-    if applied()? == known {
-        return Ok(());
-    }
-    client.begin_exclusive()?;
-    migrations[applied()?..].iter().try_for_each(|migration| client.script(migration))?;
-    let sql = "INSERT INTO migration (part, applied) VALUES (?1, ?2) ON CONFLICT (part) DO UPDATE SET applied = excluded.applied";
-    client.defer(sql, params![part, known as u64])?;
-    client.commit()
 }

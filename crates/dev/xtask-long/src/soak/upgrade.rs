@@ -1,4 +1,4 @@
-//! Operates clusters of a released version with today's program, and inspects today's clusters with the released one.
+//! Operates clusters of a released version with today's program, and goes back to the released one.
 
 mod place;
 
@@ -6,7 +6,6 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use xtask::out::say;
 use xtask::soaks::Tests;
 use xtask::soaks::record::Outcome;
 
@@ -23,7 +22,7 @@ const ALL: [&str; 3] = ["tasks-1", "web-1", "web-2"];
 /// The program in a node. Its `muster serve` and `muster worker` have no connection to the ones of this machine.
 const IN_NODE: &str = "/run/muster/bin/muster";
 
-/// The parts, each with the place of today's program when it takes over. In the last one it creates the cluster.
+/// The parts, each with the place of today's program when it takes over. In the last one, the released program returns.
 const PARTS: [(&str, Option<Installation>); 3] =
     [("replaced", Some(Installation::Replaced)), ("beside", Some(Installation::Beside)), ("downgrade", None)];
 
@@ -56,8 +55,7 @@ fn run(
         figures.push(format!("commands {}", place.commands));
         figures.push(format!("agents-restarted-by-upgrade {restarted}"));
     } else {
-        let understood = inspect_with_released(released, today)?;
-        figures.push(format!("commands-of-released-program-on-new-cluster {understood}"));
+        go_back(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?;
     }
     Ok(Outcome::Passed)
 }
@@ -214,22 +212,28 @@ fn resize(place: &mut UpgradeSetup) -> Result<()> {
     Ok(())
 }
 
-/// Returns how many of the commands the released program can do, which is not promised.
-fn inspect_with_released(released: &Released, today: &Path) -> Result<String> {
-    let mut place = UpgradeSetup::new(released, today, Installation::Beside)?;
-    place.create_with_today()?;
-    let commands: [&[&str]; 4] =
-        [&["ls", "--json"], &["status", "--json"], &["plan", "--json"], &["exec", "--json", "*", "--", "true"]];
-    let mut understood = 0;
-    for words in commands {
-        let output = place.released(words);
-        understood += usize::from(output.code == 0);
-        if output.code != 0 {
-            say(&format!("the released program cannot do this: {output}"));
-        }
-    }
-    // Whatever it did, the cluster must not have suffered from it.
+/// Follows the guide to upgrades.
+fn go_back(place: &mut UpgradeSetup) -> Result<()> {
+    place.create_with_released()?;
+    place.released(&["state", "backup", "before"]).success();
+    edit(place, "by today's program")?;
+    check_refusals(place)?;
+
+    place.stop_todays_reaper()?;
+    place.move_state_away()?;
+    place.released(&["state", "restore", "before", "--yes"]).success();
+    place.released(&["up", "--yes"]).success();
     place.check(&ALL, "ready")?;
-    place.remove()?;
-    Ok(format!("{understood}/{}", commands.len()))
+    check_services(place)?;
+    place.remove()
+}
+
+/// The released program would erase what it does not know, such as the protection of a machine.
+fn check_refusals(place: &mut UpgradeSetup) -> Result<()> {
+    for line in ["up --yes", "scale web=1 --yes", "down --yes", "state sweep --yes", "operator add ada"] {
+        let output = place.released(&line.split(' ').collect::<Vec<_>>());
+        let is_refused = output.code != 0 && output.stderr.contains("newer version");
+        ensure!(is_refused, "the released program does not refuse the state: {output}");
+    }
+    place.check(&ALL, "ready")
 }

@@ -115,7 +115,7 @@ async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStat
     };
     let work = async || Box::pin(carry_out(action, context)).await;
     match order {
-        Some(order) => audit::record(context, None, order.into(), work).await,
+        Some(order) => audit::record_change(context, order, work).await,
         None => work().await,
     }
 }

@@ -33,8 +33,16 @@ before=$(servers)
 
 use() { cp --remove-destination "$1" "$(command -v muster)"; }
 cp "$(command -v muster)" released
+serve
 use "$TODAY"
 muster status
+muster plan
+refused 'controller of an older version' muster operator add guest
+kill $!
+wait $!
+trap - EXIT
+# Until the first change, the released program can still use the state.
+./released up --yes
 muster up
 edit second
 muster up
@@ -49,10 +57,16 @@ muster up
 muster plan --detailed-exitcode
 works second
 muster state verify released.backup
+muster state backup today.backup
 
 # The way back of the guide.
 use released
 edit back
+refused 'newer version' muster up --yes
+refused 'newer version' muster ca revoke lab kept
+export XDG_STATE_HOME=$PWD/back MUSTER_STORE=$EMPTY_DATABASE
+refused 'newer version' muster state restore today.backup --yes
+muster state restore released.backup --yes
 muster up --yes
 works back
 use "$TODAY"

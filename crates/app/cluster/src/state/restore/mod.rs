@@ -74,6 +74,7 @@ pub async fn restore(
     let store = context.store()?;
     let backup = Backup::open(&file.to_string_lossy(), fs_err::File::open(file).map(Into::into), key, context)?;
     if wanted.is_empty() && !cas.is_empty() {
+        super::format::convert(&context.paths)?;
         return Ok(Restored {
             clusters: Vec::new(),
             queue: Queue::Skipped,
@@ -89,6 +90,7 @@ pub async fn restore(
         .detail(&format!("This restores, and takes over the running nodes:\n{}", contents.lines().join("\n")));
     Box::pin(backup.confirm_takeover(&clusters, context)).await?;
 
+    super::format::convert(&context.paths)?;
     let queue = backup.restore_queue(wanted, context)?;
     let mut authorities =
         if is_whole || !cas.is_empty() { backup.restore_cas(cas, true, context)? } else { Vec::new() };

@@ -134,9 +134,17 @@ impl UpgradeSetup {
         self.created(&up, &self.released.clone())
     }
 
-    pub(super) fn create_with_today(&mut self) -> Result<()> {
-        let up = self.today(&["up"])?;
-        self.created(&up, &self.today.clone())
+    /// Fails if that of the released program still runs, which can remove nothing from a converted state.
+    pub(super) fn stop_todays_reaper(&self) -> Result<()> {
+        let reaper: Value = serde_json::from_slice(&fs_err::read(self.sandbox.state().join("reaper.lock"))?)?;
+        ensure!(reaper["version"] == super::VERSION, "the reaper was not replaced: {reaper}");
+        read(command("kill", &[reaper["pid"].to_string()])).map(drop)
+    }
+
+    pub(super) fn move_state_away(&self) -> Result<()> {
+        let mut shell = command("sh", &["-c", r#"mv muster.db* documents.db* "$0""#]);
+        shell.arg(self.sandbox.work()).current_dir(self.sandbox.state());
+        read(shell).map(drop)
     }
 
     /// Remembers the machines and the supervisor, and submits the first task with the program that created the cluster.

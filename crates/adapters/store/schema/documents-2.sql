@@ -1,0 +1,2 @@
+-- For both systems. The tables stay the same. The new number locks out version 0.3, which would ignore and erase fields of
+-- documents, such as the expiry of a token.

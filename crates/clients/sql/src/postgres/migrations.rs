@@ -1,0 +1,42 @@
+//! Applies the migrations of one group of tables, and records their number.
+
+use super::Client;
+use crate::{Error, Lock, params};
+
+/// Does nothing if at most the last `deferred` migrations are missing.
+pub(super) fn migrate(
+    client: &Client,
+    lock: Lock,
+    migrations: &[&str],
+    deferred: usize,
+    location: &str,
+) -> Result<(), Error> {
+    let known = migrations.len();
+    let checked = || -> Result<usize, Error> {
+        let found = applied(client, lock)?;
+        if found > known {
+            let message =
+                format!("the state in {location} was written by a newer version ({found}; this one knows {known})");
+            return Err(Error::unusable(message, "use the newer version of muster"));
+        }
+        Ok(found)
+    };
+    if checked()? + deferred >= known {
+        return Ok(());
+    }
+    client.begin_exclusive()?;
+    apply(client, lock, migrations, checked()?)?;
+    client.commit()
+}
+
+pub(crate) fn applied(client: &Client, lock: Lock) -> Result<usize, Error> {
+    let rows = client.run("SELECT applied FROM migration WHERE part = ?1", params![lock as i64], true)?.rows;
+    Ok(rows.first().map_or(Ok(0), |row| row.get::<u32>(0))? as usize)
+}
+
+/// Needs an exclusive transaction.
+pub(crate) fn apply(client: &Client, lock: Lock, migrations: &[&str], applied: usize) -> Result<(), Error> {
+    migrations[applied..].iter().try_for_each(|migration| client.script(migration))?;
+    let sql = "INSERT INTO migration (part, applied) VALUES (?1, ?2) ON CONFLICT (part) DO UPDATE SET applied = excluded.applied";
+    client.defer(sql, params![lock as i64, migrations.len() as u64])
+}
