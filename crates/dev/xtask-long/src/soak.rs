@@ -3,14 +3,17 @@
 mod fuzz;
 mod recorder;
 mod released;
+mod schedule;
 mod test_programs;
 mod upgrade;
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::Mutex;
 use xtask::out::say;
 use xtask::setup::{self, RaisedLimits};
 use xtask::soaks::record::{Outcome, Record};
@@ -31,7 +34,7 @@ pub(crate) struct Args {
     /// Run only the parts whose names contain this text; can be repeated
     #[arg(long, value_name = "TEXT")]
     part: Vec<String>,
-    /// Run all soaks, one after the other
+    /// Run all soaks, several at once
     #[arg(long, conflicts_with_all = ["name", "part"])]
     all: bool,
     /// Run only the parts that have not passed
@@ -58,19 +61,23 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.stale {
         return list_stale();
     }
+    let _limits = RaisedLimits::raise()?;
     if !args.all {
         return run_soak(args.name.as_deref().and_then(soaks::find).context("clap knows the names")?, args);
     }
-    let mut unsuccessful = Vec::new();
+
+    let mut chosen = Vec::new();
     for soak in SOAKS {
-        if args.resume && Record::read(soak.name)?.has_passed() {
-            continue;
-        }
-        if let Err(error) = run_soak(soak, args) {
-            say(&format!("error: {error:#}"));
-            unsuccessful.push(soak.name);
+        let record = Record::read(soak.name)?;
+        if !(args.resume && record.has_passed()) {
+            chosen.push((soak, record.parts.values().flatten().map(|run| run.seconds).sum()));
         }
     }
+    let start = Instant::now();
+    let unsuccessful = schedule::run(chosen, &|soak| {
+        run_soak(soak, args).inspect_err(|error| say(&format!("error: {}: {error:#}", soak.name))).is_ok()
+    });
+    say(&format!("the soaks took {} minutes", start.elapsed().as_secs() / 60));
     list_stale()?;
     ensure!(unsuccessful.is_empty(), "these soaks have not passed: {}", unsuccessful.join(", "));
     Ok(())
@@ -91,7 +98,6 @@ fn run_soak(soak: &Soak, args: &Args) -> Result<()> {
         "there are uncommitted changes, so the results would belong to no commit\nhint: commit, or --allow-dirty"
     );
 
-    let _limits = RaisedLimits::raise()?;
     let recorder = Recorder { soak: soak.name, commit };
     let mut parts = recorder.prepare(|| prepare(soak, args))?;
 
@@ -117,6 +123,8 @@ fn run_soak(soak: &Soak, args: &Args) -> Result<()> {
 
 /// Installs and builds what a soak needs.
 fn prepare(soak: &Soak, args: &Args) -> Result<Vec<Part>> {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = ONE_AT_A_TIME.lock();
     setup::for_soaks()?;
     match &soak.work {
         Work::Tests(tests) => test_programs::parts(tests, tests.released),

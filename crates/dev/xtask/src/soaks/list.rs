@@ -137,7 +137,7 @@ pub const SOAKS: &[Soak] = &[
                limits and usage of containers, and Galaxy on a volume that outlasts its database.",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
         work: Work::Tests(
-            Tests::new("--workspace --test recipes", &["site::"]).with_packages(&["skopeo", "jq", "rsync"]),
+            Tests::new("--workspace --test recipes", &["site::"]).with_packages(&["skopeo", "jq", "rsync"]).with_vms(),
         ),
     },
     Soak {
@@ -189,7 +189,7 @@ pub const SOAKS: &[Soak] = &[
             HOSTS,
             &["crates/services/worker", "crates/adapters/executor"],
         ],
-        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"])),
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"]).with_vms()),
     },
     Soak {
         name: "arm64",
@@ -198,7 +198,7 @@ pub const SOAKS: &[Soak] = &[
                aarch64-unknown-linux-gnu`.",
         sources: &[PROGRAM, HOSTS, TASKS],
         work: Work::Tests(
-            Tests::new("--workspace --test ssh_hosts", &["arm64::"]).with_packages(&["cpio"]).with_arm64(),
+            Tests::new("--workspace --test ssh_hosts", &["arm64::"]).with_packages(&["cpio"]).with_arm64().with_vms(),
         ),
     },
     Soak {
@@ -208,10 +208,10 @@ pub const SOAKS: &[Soak] = &[
                guide (LVM, kernel NFS, snapshots), jobs of the Slurm example, and an imported image with cloud-init \
                and UEFI.",
         sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "recipes/slurm", "docs/guides/qemu.md"]],
-        work: Work::Tests(Tests::new(
-            "--workspace --test local",
-            &["qemu::", "--skip", "volumes::", "--skip", "::research_"],
-        )),
+        work: Work::Tests(
+            Tests::new("--workspace --test local", &["qemu::", "--skip", "volumes::", "--skip", "::research_"])
+                .with_vms(),
+        ),
     },
     Soak {
         name: "slurm",
@@ -245,7 +245,8 @@ pub const SOAKS: &[Soak] = &[
                     "slurm::hosts_are_added",
                 ],
             )
-            .with_released("ad2c402"),
+            .with_released("ad2c402")
+            .with_vms(),
         ),
     },
     Soak {
@@ -255,7 +256,7 @@ pub const SOAKS: &[Soak] = &[
                the shrink. All files must keep their checksums, the client must see no error and lose no write, and \
                `e2fsck` must pass.",
         sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "crates/core/volume", "docs/guides/volumes.md"]],
-        work: Work::Tests(Tests::new("--workspace --test local", &["qemu::volumes::"]).at_once(2)),
+        work: Work::Tests(Tests::new("--workspace --test local", &["qemu::volumes::"]).at_once(2).with_vms()),
     },
     Soak {
         name: "baseline",
@@ -263,10 +264,13 @@ pub const SOAKS: &[Soak] = &[
                `up` is killed. Slurm, Swarm and NFS keep working when it is added. Two virtual machines share their \
                time by NTP and PTP.",
         sources: &[PROGRAM, HOSTS, RECIPES],
-        work: Work::Tests(Tests::new(
-            "--workspace --test ssh_hosts --test recipes",
-            &["baseline::each_kind", "administration::slurm", "administration::virtual"],
-        )),
+        work: Work::Tests(
+            Tests::new(
+                "--workspace --test ssh_hosts --test recipes",
+                &["baseline::each_kind", "administration::slurm", "administration::virtual"],
+            )
+            .with_vms(),
+        ),
     },
     Soak {
         name: "metal",
@@ -279,7 +283,9 @@ pub const SOAKS: &[Soak] = &[
                `early_command` of a rendered preseed file, and `ksvalidator` checks a kickstart file.",
         sources: &[PROGRAM, METAL, &["recipes/slurm"]],
         work: Work::Tests(
-            Tests::new("--workspace --test metal", &["soaks::"]).with_packages(&["debian-installer-12-netboot-amd64"]),
+            Tests::new("--workspace --test metal", &["soaks::"])
+                .with_packages(&["debian-installer-12-netboot-amd64"])
+                .with_vms(),
         ),
     },
     Soak {
@@ -289,7 +295,7 @@ pub const SOAKS: &[Soak] = &[
                edited. A node keeps its data with a new network card, and after a lost state. With Debian 13, the head \
                serves the time, and a takeover recovers a secret.",
         sources: &[PROGRAM, METAL],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["rack::"])),
+        work: Work::Tests(Tests::new("--workspace --test metal", &["rack::"]).with_vms()),
     },
     Soak {
         name: "metal-scripted",
@@ -335,10 +341,13 @@ pub const SOAKS: &[Soak] = &[
                becomes a node, is rebooted, and is restored. Another one runs jobs of Slurm, and is removed \
                meanwhile. Hosts with ufw and firewalld get rules, and afterwards have only their own again.",
         sources: &[PROGRAM, HOSTS, CONTROLLER, &["recipes/slurm"]],
-        work: Work::Tests(Tests::new(
-            "--workspace --test ssh_hosts",
-            &["catch_up::", "firewall::ports", "kills::", "spares::", "virtual_machine"],
-        )),
+        work: Work::Tests(
+            Tests::new(
+                "--workspace --test ssh_hosts",
+                &["catch_up::", "firewall::ports", "kills::", "spares::", "virtual_machine"],
+            )
+            .with_vms(),
+        ),
     },
     Soak {
         name: "vpn",
@@ -348,7 +357,9 @@ pub const SOAKS: &[Soak] = &[
                name of its hub, and joins again. A virtual machine uses the WireGuard of its kernel. No interface, \
                route or rule may remain.",
         sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/muster/tests/vpn", "crates/adapters/wireguard"]],
-        work: Work::Tests(Tests::new("--workspace --test vpn", &["faults::", "local::", "sites::", "changes::"])),
+        work: Work::Tests(
+            Tests::new("--workspace --test vpn", &["faults::", "local::", "sites::", "changes::"]).with_vms(),
+        ),
     },
     Soak {
         name: "access",
@@ -433,14 +444,16 @@ pub const SOAKS: &[Soak] = &[
         what: "Builds the program with the optional storage systems, and copies files to and from Azurite, \
                Microsoft's emulator of Azure Blob Storage, which it installs with npm.",
         sources: &[DATA],
-        work: Work::Tests(Tests::new("--workspace --features=muster/azblob,muster/gcs --test data", &["azure::"])),
+        work: Work::Tests(
+            Tests::new("--workspace --features=muster/azblob,muster/gcs --test data", &["azure::"]).alone(),
+        ),
     },
     Soak {
         name: "agents",
         what: "Runs a hundred Serf-compatible agents on this machine next to busy loops, and stops one at a time \
                (SIGSTOP) for five seconds: none may be declared failed.",
         sources: &[&["crates/muster/tests/serf", "crates/core/gossip", "crates/adapters/gossip", "crates/compat/serf"]],
-        work: Work::Tests(Tests::new("--workspace --test serf", &["soak::"])),
+        work: Work::Tests(Tests::new("--workspace --test serf", &["soak::"]).alone()),
     },
     Soak {
         name: "tasks",
@@ -521,7 +534,7 @@ pub const SOAKS: &[Soak] = &[
                 "docs/guides/plugins.md",
             ],
         ],
-        work: Work::Tests(Tests::new("--workspace --test plugins", &[])),
+        work: Work::Tests(Tests::new("--workspace --test plugins", &[]).with_vms()),
     },
     Soak {
         name: "install",
@@ -540,7 +553,7 @@ pub const SOAKS: &[Soak] = &[
             ],
         ],
         work: Work::Tests(
-            Tests::new("--workspace --test images", &["installed::"]).at_once(1).with_packages(&["gnupg"]),
+            Tests::new("--workspace --test images", &["installed::"]).at_once(1).with_packages(&["gnupg"]).alone(),
         ),
     },
     Soak {
@@ -577,8 +590,9 @@ pub const SOAKS: &[Soak] = &[
                and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec` and an edit, each before and \
                after `upgrade`; then `scale`, `node reboot`, `stop`, `start`, another size, `down`. At the same path, \
                the agents must reach today's version; at another one, `upgrade` must say why they cannot. No machine \
-               may be replaced without need, no task lost, and nothing left. Then the earlier program inspects a \
-               cluster of today's, which is not promised to work. Another part upgrades SSH hosts with a service, a \
+               may be replaced without need, no task lost, and nothing left. Then the earlier program must refuse \
+               a state that today's has changed, and take over again from its backup. \
+               Another part upgrades SSH hosts with a service, a \
                CA, a VPN and state in PostgreSQL, and operates them with the Python package of the earlier commit.",
         sources: &[
             PROGRAM,

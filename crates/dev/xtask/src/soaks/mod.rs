@@ -24,6 +24,25 @@ pub enum Work {
     Upgrade,
 }
 
+/// Which other soaks may run at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Concurrency {
+    Any,
+    /// It runs virtual machines, so no other soak that does.
+    WithoutOtherVms,
+    /// None: it builds the program in another way, or uses all processors on purpose.
+    Alone,
+}
+
+impl Soak {
+    pub fn concurrency(&self) -> Concurrency {
+        match &self.work {
+            Work::Tests(tests) => tests.concurrency,
+            Work::Fuzz | Work::Upgrade => Concurrency::Any,
+        }
+    }
+}
+
 /// A selection of tests, each of which is one part of its soak.
 #[derive(Debug)]
 pub struct Tests {
@@ -39,11 +58,20 @@ pub struct Tests {
     pub released: Option<&'static str>,
     /// Whether they get a build for arm64 in `MUSTER_TEST_ARM64`.
     pub needs_arm64: bool,
+    concurrency: Concurrency,
 }
 
 impl Tests {
     pub const fn new(build: &'static str, filters: &'static [&'static str]) -> Self {
-        Self { build, filters, at_once: None, packages: &[], released: None, needs_arm64: false }
+        Self {
+            build,
+            filters,
+            at_once: None,
+            packages: &[],
+            released: None,
+            needs_arm64: false,
+            concurrency: Concurrency::Any,
+        }
     }
 
     /// The release build lacks optional features, and tests of a single library do not start the program.
@@ -57,6 +85,14 @@ impl Tests {
 
     pub const fn with_packages(self, packages: &'static [&'static str]) -> Self {
         Self { packages, ..self }
+    }
+
+    const fn with_vms(self) -> Self {
+        Self { concurrency: Concurrency::WithoutOtherVms, ..self }
+    }
+
+    const fn alone(self) -> Self {
+        Self { concurrency: Concurrency::Alone, ..self }
     }
 
     const fn with_arm64(self) -> Self {
