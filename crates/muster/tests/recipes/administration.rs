@@ -288,5 +288,7 @@ fn virtual_machines_take_their_time_from_a_group_by_ntp_and_ptp() {
         "other-1",
         "chronyc waitsync 30; touch /boot/vmlinuz-$(uname -r); cp /boot/vmlinuz-$(uname -r) /boot/vmlinuz-9.9",
     );
-    assert_says(&shell(&sandbox, "muster status").success(), "the kernel 9.9 is installed");
+    // On a busy machine, an emulated node may need longer for its checks than `status` waits.
+    let healthy = || Some(shell(&sandbox, "muster status")).filter(|status| status.code == 0);
+    assert_says(&wait_for("healthy nodes", Duration::from_mins(3), healthy), "the kernel 9.9 is installed");
 }

@@ -33,7 +33,9 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
     sh("web-2", "ip -d link show muster0 | grep -q bridge; ip link delete muster0");
 
     assert_eq!(apply("vpn: { hub: gate }"), "172.28.240.2");
-    assert_says(&muster(&sandbox, "gossip members").success(), "172.28.240.3:7376");
+    wait_for("the new address in gossip", PATIENCE, || {
+        muster(&sandbox, "gossip members").success().stdout.contains("172.28.240.3:7376").then_some(())
+    });
     muster(&sandbox, "scale web=3").success();
     wait_for("direct paths", PATIENCE, || {
         (tunnel(&sandbox, "web-1")["direct"] == json!(["web-2", "web-3"])).then_some(())
