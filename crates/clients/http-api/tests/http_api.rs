@@ -206,7 +206,9 @@ async fn an_upload_that_is_refused_early_does_not_block_the_next_request() {
         // More than the buffers of both sockets hold.
         let upload = Request { body: vec![0; 256 << 20].into(), ..Request::new(Method::PUT, &url).unwrap() };
         assert_eq!(client.send(upload).await.unwrap().status, StatusCode::NOT_FOUND);
-        assert_eq!(client.send(get(&url)).await.unwrap().status, StatusCode::OK);
+        // After 30 seconds, the kernel would end the first connection.
+        let next = Request { timeout: Some(Duration::from_secs(20)), ..get(&url) };
+        assert_eq!(client.send(next).await.unwrap().status, StatusCode::OK);
     };
     tokio::join!(server, requests);
 }
