@@ -3,6 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+
 use crate::scale::say;
 use crate::{Output, PATIENCE, Running, Sandbox, wait_for};
 
@@ -141,6 +143,33 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
         say(&format!("```sh\n{}```\n```text\n{printed}```", block.text));
     }
     terminals
+}
+
+/// As `run`, and then asks the programs in other terminals to end, which must succeed.
+pub fn run_to_end(sandbox: &Sandbox, page: &str) {
+    for running in run(sandbox, page).into_iter().rev() {
+        running.signal(Signal::SIGTERM);
+        running.wait().success();
+    }
+}
+
+/// Writes the files of a page, and runs its blocks of Python with this command. Returns what each has printed.
+pub fn run_python(sandbox: &Sandbox, page: &str, python: &str) -> Vec<String> {
+    let mut printed = Vec::new();
+    for block in blocks(page) {
+        match block.info.as_slice() {
+            ["yaml" | "python", file] if file.starts_with("file=") => {
+                sandbox.write(file.trim_start_matches("file="), &block.text);
+            }
+            ["python"] => {
+                sandbox.write("example.py", &block.text);
+                let running = shell(sandbox, &format!("{python} -W error example.py"));
+                printed.push(running.wait_within(BLOCK_TIMEOUT).success().stdout);
+            }
+            _ => {}
+        }
+    }
+    printed
 }
 
 /// Starts a program in a terminal of its own, and waits for its first lines. For a controller, also returns its address in

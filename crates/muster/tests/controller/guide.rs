@@ -1,7 +1,6 @@
 //! Pages whose commands need nothing but sandbox nodes and a controller: every command does what the page says.
 
 use muster_testkit::{Sandbox, guide, require_nodes};
-use nix::sys::signal::Signal;
 
 use crate::new_sandbox;
 
@@ -12,10 +11,7 @@ fn follow(page: &str, sandbox: &Sandbox) -> usize {
     let page = page.replace("cargo run --locked --", "muster");
     // The README shows the answers of its nodes in order, while they arrive in any.
     let page = page.replace("head -1 /etc/hello\n", "head -1 /etc/hello | sort\n");
-    for running in guide::run(sandbox, &page).into_iter().rev() {
-        running.signal(Signal::SIGTERM);
-        running.wait().success();
-    }
+    guide::run_to_end(sandbox, &page);
     guide::blocks(&page).iter().filter(|block| matches!(block.info[..], ["sh"] | ["sh", "until"])).count()
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use muster_dist::{Architecture, Release};
-use muster_testkit::guide::{blocks, shell};
+use muster_testkit::guide::{run_python, shell};
 use muster_testkit::{Output, Sandbox, count, figure, program, python, require_networks, require_nodes, stripped};
 
 use crate::openapi::ROOT;
@@ -37,17 +37,7 @@ fn the_wheels_run_the_guide_and_the_tests_of_the_package() {
 
     // Without a search path, only the wheel can supply the program.
     let page = fs_err::read_to_string(Path::new(ROOT).join("docs/guides/python.md")).unwrap();
-    let mut printed = Vec::new();
-    for block in blocks(&page) {
-        match block.info.as_slice() {
-            ["yaml" | "python", file] if file.starts_with("file=") => drop(sandbox.write(&file[5..], &block.text)),
-            ["python"] => {
-                sandbox.write("example.py", &block.text);
-                printed.push(run(&sandbox, "PATH=/nowhere venv/bin/python -W error example.py").stdout);
-            }
-            _ => {}
-        }
-    }
+    let printed = run_python(&sandbox, &page, "PATH=/nowhere venv/bin/python");
     let lines: Vec<&str> = printed[0].lines().filter(|line| !line.is_empty()).collect();
     assert_eq!(lines, (1..=5).map(|number| format!("web-{number} 0 web-{number}")).collect::<Vec<_>>());
 
@@ -84,8 +74,7 @@ fn schemathesis_finds_no_server_error_and_no_violation_of_the_schema() {
     let python = python(TEMPORARY, "schemathesis-1", &["schemathesis==4.32.5"]).display().to_string();
     let sandbox = new_sandbox();
     let namespaces = "unshare --mount --net --pid --fork --kill-child --mount-proc";
-    let seconds = count(30, 300);
-    let ended = run(&sandbox, &format!("{namespaces} bash {TESTS}/fuzz_api.sh {python} {seconds}"));
-    figure("seconds", seconds);
+    let requests_min = count(1_000, 14_000);
+    let ended = run(&sandbox, &format!("{namespaces} bash {TESTS}/fuzz_api.sh {python} {requests_min}"));
     figure("requests", ended.stdout.lines().last().unwrap());
 }
