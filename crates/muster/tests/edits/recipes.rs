@@ -9,6 +9,8 @@ use muster_testkit::{Running, Sandbox, require_nodes};
 use crate::known::{self, KNOWN};
 use crate::laws::{Violation, items};
 
+const LIST: &str = "known-recipe-failures.toml";
+
 macro_rules! since {
     ($release:literal: $($recipe:ident)*) => {
         $(#[test]
@@ -90,8 +92,17 @@ fn assert_fails_only_as_known(recipe: &str, release: &str, scenarios: &str) {
     muster_testkit::figure("violations", violations.len());
 
     let new: Vec<&Violation> = violations.iter().filter(|violation| known::entry_for(violation).is_none()).collect();
-    assert!(new.is_empty(), "these violations are not in known-failures.toml: {new:#?}");
-    for entry in KNOWN.iter().filter(|entry| entry.recipe.as_deref() == Some(recipe)) {
-        assert!(entry.is_among(&violations), "`{}` no longer fails; remove it from known-failures.toml", entry.name);
+    assert!(new.is_empty(), "these violations are not in {LIST}: {new:#?}");
+
+    // Of a recipe that is tested in two parts, the removal has to show the known failures and to need all of `ignore`.
+    // The program itself reports unused entries only after all scenarios.
+    if scenarios == "remove" {
+        let unmatched = &report["unmatched_ignore"];
+        assert!(unmatched.is_null(), "these entries of `ignore` match nothing: {unmatched}");
+    }
+    if scenarios.contains("remove") {
+        for entry in KNOWN.iter().filter(|entry| entry.recipe.as_deref() == Some(recipe)) {
+            assert!(entry.is_among(&violations), "`{}` no longer fails; remove it from {LIST}", entry.name);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The scenarios `edit`, `remove` and `upgrade` pass sound recipes, and name the faults of others.
 
 use muster_testkit::{Sandbox, program, require_nodes};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const SETTINGS: &str = r#"{% if vars.mode == "lossy" %}{{ fail("it would lose rows; keep the mode") }}{% endif %}
 {{ vars.mode }}
@@ -49,6 +49,21 @@ test:
     - { name: same, vars: { mode: "7001" } }
     - { name: accepted, vars: { mode: "7003" }, refused: it would lose rows }
 "#;
+
+/// It leaves two listeners behind, and declares only one of them.
+const IGNORING: &str = r"
+files: { /etc/shop: { source: settings } }
+without_login: [{ port: 7001, what: the catalogue }]
+reload:
+  - name: listen
+    files: [/etc/shop]
+    command: |
+      perl -MIO::Socket::INET -e '@ports = map { IO::Socket::INET->new(LocalPort => $_, Listen => 1) } 7001, 7002;
+        fork or sleep' >/dev/null 2>&1
+test:
+  cluster: { groups: { shop: { recipe: shop } } }
+  ignore: [tcp/7001, tcp/7002, tcp/7003]
+";
 
 const CHANGES: [&str; 6] = ["recipe", "test", "shop", "--only=edit,remove,upgrade", "--from=old", "--json"];
 
@@ -101,6 +116,17 @@ fn each_scenario_names_what_is_wrong_on_the_nodes() {
     ];
     assert_eq!(findings(&report), expected, "{report}");
     assert_eq!(sandbox.muster(&["ls", "--json"]).success().json()["clusters"].to_string(), "[]");
+}
+
+#[test]
+fn a_recipe_of_the_user_passes_with_warnings_about_what_it_ignores() {
+    let sandbox = sandbox_with(IGNORING, IGNORING);
+
+    let output = sandbox.muster(&["recipe", "test", "shop", "--only=remove,upgrade", "--from=old", "--json"]).success();
+    assert!(!output.stderr.contains("tcp/7001"), "{output}");
+    assert!(output.stderr.contains("shop-1: tcp/7002: it is ignored and still active"), "{output}");
+    assert!(output.stderr.contains("tcp/7003: this entry of `ignore` matches nothing"), "{output}");
+    assert_eq!(output.json()["unmatched_ignore"], json!(["tcp/7003"]));
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub use add::{RecipeSource, add};
 /// The folder for recipes next to a cluster file.
 const RECIPES: &str = "recipes";
 
+/// The origin of a recipe that is part of the program.
+const BUILT_IN: &str = "built-in";
+
 /// `NAME` stands for the name of the recipe.
 const FILES: [(&str, &str); 4] = [
     ("recipe.yaml", include_str!("new/recipe.yaml")),
@@ -79,7 +82,7 @@ fn target(name: &str) -> Result<PathBuf, Failure> {
 /// The origin of a recipe, for text and `--json`.
 pub fn origin(listed: &Listed) -> String {
     let shown = |folder: &PathBuf| folder.strip_prefix(".").unwrap_or(folder).display().to_string();
-    listed.place.as_ref().map_or_else(|| "built-in".to_owned(), shown)
+    listed.place.as_ref().map_or_else(|| BUILT_IN.to_owned(), shown)
 }
 
 pub fn describe(listed: &Listed) -> ListedRecipe<'_> {

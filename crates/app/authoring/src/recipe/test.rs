@@ -7,7 +7,9 @@ mod change_scenarios;
 mod cluster_edits;
 mod data_scenarios;
 mod finding;
+mod ignore;
 mod recipe_folder;
+mod results;
 mod snapshot;
 
 use std::cell::{Cell, RefCell};
@@ -18,7 +20,7 @@ use std::process::Stdio;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use muster_app::document::{Document, VERSION, Version, milliseconds};
+use muster_app::document::{VERSION, milliseconds};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
@@ -35,9 +37,11 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 use super::test_plan::{Probe, TestPlan};
-use super::usable;
+use super::{BUILT_IN, usable};
 use change_scenarios::Changes;
 pub use finding::{Code, Finding};
+use ignore::IgnoreList;
+pub use results::{RecipeTestResult, ScenarioResult};
 
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -99,31 +103,6 @@ pub enum Scenario {
     Upgrade,
 }
 
-/// The result of the test of a recipe.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct RecipeTestResult {
-    pub version: Version,
-    pub recipe: String,
-    pub cluster: String,
-    pub passed: bool,
-    /// Up to the first one that failed; a failure of `edit` or `remove` does not end the test.
-    pub scenarios: Vec<ScenarioResult>,
-    #[serde(skip)]
-    pub status: ExitStatus,
-}
-
-impl Document for RecipeTestResult {}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct ScenarioResult {
-    pub scenario: Scenario,
-    pub duration_ms: u64,
-    /// The command that failed, and the end of its output; or all findings as text.
-    pub failure: Option<String>,
-    /// Empty if the scenario has passed.
-    pub findings: Vec<Finding>,
-}
-
 /// The error is the text of `ScenarioResult::failure`.
 type Step = Result<(), String>;
 
@@ -131,7 +110,9 @@ type Step = Result<(), String>;
 struct Trial<'a> {
     context: &'a Context,
     recipe: &'a Recipe,
+    is_built_in: bool,
     plan: &'a TestPlan,
+    ignore: &'a IgnoreList,
     /// The folder of the cluster file.
     folder: &'a Path,
     cluster: String,
@@ -145,7 +126,7 @@ struct Trial<'a> {
 }
 
 pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestResult, Failure> {
-    let recipe = usable(Path::new("."), &request.name)?.0;
+    let (recipe, origin) = usable(Path::new("."), &request.name)?;
     let mut plan = TestPlan::of(&recipe)?;
     check_request(request, &plan)?;
     if let Some(image) = &request.image {
@@ -171,10 +152,13 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
     let mut with_data = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     let is_own = |data: &DeclaredData| data.key.split('/').next() == Some(&request.name);
     with_data.retain(|node| node.name.index() == Some(1) && node.recipes.data.iter().any(is_own));
+    let ignore = IgnoreList::new(&plan.ignore);
     let trial = Trial {
         context,
         recipe: &recipe,
+        is_built_in: origin == BUILT_IN,
         plan: &plan,
+        ignore: &ignore,
         folder: folder.path(),
         cluster,
         file,
@@ -200,17 +184,15 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         let Some(findings) = interrupt.token.run_until_cancelled(playing).await else { break };
 
         let has_failed = !findings.is_empty();
-        let lines: Vec<String> = findings.iter().map(ToString::to_string).collect();
-        results.push(ScenarioResult {
-            scenario,
-            duration_ms: milliseconds(begun.elapsed()),
-            failure: has_failed.then(|| lines.join("\n")),
-            findings,
-        });
+        results.push(ScenarioResult::new(scenario, milliseconds(begun.elapsed()), findings));
         // The scenarios after these two create the cluster again.
         if has_failed && !matches!(scenario, Scenario::Edit | Scenario::Remove) {
             break;
         }
+    }
+    // The entries are written for the images of the test, and another system has other units.
+    if request.image.is_none() {
+        trial.report_unused_ignore(&mut results);
     }
     trial.clean_up(request.keep, &cas).await;
     let passed = interrupt.status().is_none() && results.iter().all(|result| result.failure.is_none());
@@ -221,6 +203,7 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         cluster: trial.cluster,
         passed,
         scenarios: results,
+        unmatched_ignore: ignore.unmatched(),
         status,
     })
 }
@@ -288,6 +271,24 @@ impl Trial<'_> {
         };
         let end = playing.await;
         changes.into_findings(end)
+    }
+
+    fn report_unused_ignore(&self, results: &mut [ScenarioResult]) {
+        let unused = self.ignore.unused(results, !self.plan.edits.is_empty());
+        if let Some(last) = results.last_mut() {
+            last.add(self.errors_if_built_in(unused));
+        }
+    }
+
+    /// Other recipes get warnings instead, since tests that passed with version 0.4 must keep passing.
+    fn errors_if_built_in(&self, findings: Vec<Finding>) -> Vec<Finding> {
+        if self.is_built_in {
+            return findings;
+        }
+        for finding in findings {
+            self.context.reporter.warning(&finding.to_string());
+        }
+        Vec::new()
     }
 
     fn write_file(&self, cluster: &Tree) -> Step {

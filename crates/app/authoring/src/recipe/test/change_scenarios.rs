@@ -5,12 +5,12 @@
 use std::time::{Duration, Instant};
 
 use muster_doc::Tree;
-use muster_types::{DataKind, NodeName};
+use muster_types::{DataKind, KeptItem, NodeName};
 use serde::Deserialize;
 
 use super::finding::{Code, Finding};
 use super::snapshot::Snapshot;
-use super::{PAUSE, Step, Trial, cluster_edits, recipe_folder};
+use super::{PAUSE, Step, Trial, cluster_edits, ignore, recipe_folder};
 use crate::recipe::test_plan::{Edit, Probe};
 
 /// How long units and ports may take to reach their state after `verify` has passed.
@@ -41,6 +41,12 @@ struct PlannedAction {
 #[derive(Deserialize)]
 struct Consent {
     allow_destroy: Vec<NodeName>,
+}
+
+/// The output of `muster node kept ls --json`.
+#[derive(Deserialize)]
+struct KeptDocument {
+    kept: Vec<KeptItem>,
 }
 
 impl<'a> Changes<'a> {
@@ -274,18 +280,40 @@ impl<'a> Changes<'a> {
         loop {
             let is_last = Instant::now() >= deadline;
             let now = self.trial.snapshot_after(before).await?;
-            let mut found = [judge(&now), now.left_files(before)].concat();
-            let is_ignored =
-                |it: &str| self.trial.plan.ignore.iter().any(|pattern| muster_types::matches_wildcards(pattern, it));
-            found.retain(|finding| !finding.subject.as_deref().is_some_and(is_ignored));
+            let all = [judge(&now), now.left_files(before)].concat();
+            let (ignored, found): (Vec<_>, Vec<_>) =
+                all.into_iter().partition(|finding| self.trial.ignore.covers(finding));
+            let unlisted = self.running_but_not_kept(&now, &ignored).await;
 
             let is_final = |finding: &Finding| matches!(finding.code, Code::FileLeft | Code::MachineReplaced);
-            if is_last || found.iter().all(is_final) {
+            if is_last || (unlisted.is_empty() && found.iter().all(is_final)) {
+                self.trial.ignore.mark_used(&ignored);
                 self.record(found);
+                self.record(self.trial.errors_if_built_in(unlisted));
                 return Ok(now);
             }
             tokio::time::sleep(PAUSE).await;
         }
+    }
+
+    async fn running_but_not_kept(&self, now: &Snapshot, ignored: &[Finding]) -> Vec<Finding> {
+        let running: Vec<Finding> = ignored.iter().filter(|finding| now.is_left_running(finding)).cloned().collect();
+        if running.is_empty() {
+            return Vec::new();
+        }
+        match self.kept().await {
+            Ok(kept) => ignore::not_kept(&running, &kept),
+            Err(output) => vec![output.into()],
+        }
+    }
+
+    /// `muster status` has the same list, but also runs the health checks, and fails with them.
+    async fn kept(&self) -> Result<Vec<KeptItem>, String> {
+        let command = self.trial.command(&["node", "kept", "ls", "*", "--json"]);
+        let output = self.trial.output(command, "`muster node kept ls` failed").await?;
+        let document: KeptDocument =
+            serde_json::from_str(&output).map_err(|error| format!("cannot read the list of kept items: {error}"))?;
+        Ok(document.kept)
     }
 
     async fn plan(&self) -> Result<PlanDocument, String> {

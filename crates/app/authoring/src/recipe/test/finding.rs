@@ -54,6 +54,16 @@ pub enum Code {
     PortLeft,
     /// A port should be open, but is not.
     PortMissing,
+    /// An entry of `ignore` in a built-in recipe matches nothing.
+    IgnoreUnused,
+    /// A built-in recipe ignores an open port or a running unit that is not listed as kept.
+    IgnoredNotKept,
+}
+
+impl Code {
+    pub(super) fn ends_scenario(self) -> bool {
+        matches!(self, Self::CommandFailed | Self::UpFailed | Self::NotRefused)
+    }
 }
 
 impl Finding {

@@ -26,6 +26,8 @@ struct NodeState {
     /// Hash, mode and owner of the files that exist, keyed by path.
     files: BTreeMap<String, String>,
     active: BTreeSet<String>,
+    /// The active services whose command has ended.
+    exited: BTreeSet<String>,
     enabled: BTreeSet<String>,
     ports: BTreeSet<String>,
 }
@@ -72,12 +74,14 @@ impl NodeState {
             names.filter(|name| !ON_DEMAND.iter().any(|prefix| name.starts_with(prefix))).map(str::to_owned).collect()
         };
         let files = lines("file ").filter_map(|line| line.split_once(' '));
+        let exited = lines("active ").filter(|line| line.split_whitespace().nth(3) == Some("exited"));
 
         Self {
             token,
             configured,
             files: files.map(|(state, path)| (path.to_owned(), state.to_owned())).collect(),
             active: units("active "),
+            exited: exited.filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect(),
             enabled: units("enabled "),
             ports: lines("port ").map(str::to_owned).collect(),
         }
@@ -166,6 +170,14 @@ impl Snapshot {
         found
     }
 
+    /// Whether the finding is about a port that stays open, or a unit that still runs or waits for its trigger.
+    pub(super) fn is_left_running(&self, finding: &Finding) -> bool {
+        let state = finding.node.as_ref().and_then(|node| self.0.get(node));
+        let (Some(state), Some(subject)) = (state, &finding.subject) else { return false };
+        let is_running = state.active.contains(subject) && !state.exited.contains(subject);
+        finding.code == Code::PortLeft || (finding.code == Code::UnitLeft && is_running)
+    }
+
     fn pairs<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a NodeName, &'a NodeState, &'a NodeState)> {
         self.0.iter().filter_map(|(node, state)| Some((node, state, other.0.get(node)?)))
     }
@@ -191,6 +203,19 @@ mod tests {
         for other in ["file aa:666:root:root /etc/key", "file aa:600:app:root /etc/key", ""] {
             assert_eq!(with(other).other_permissions(&expected).len(), 1, "{other}");
         }
+    }
+
+    #[test]
+    fn units_that_have_exited_or_are_only_enabled_do_not_count_as_running() {
+        let now = snapshot(
+            "active db.service loaded active running Database\nactive db.timer loaded active waiting Backup\n\
+             active setup.service loaded active exited Setup\nenabled boot.service enabled\nport tcp/80\n",
+        );
+        let found = now.other_units_and_ports(&snapshot("port tcp/81\n"));
+
+        let running = found.iter().filter(|finding| now.is_left_running(finding));
+        let running: Vec<_> = running.filter_map(|finding| finding.subject.as_deref()).collect();
+        assert_eq!(running, ["db.service", "db.timer", "tcp/80"]);
     }
 
     #[test]
