@@ -1,8 +1,9 @@
 #!/bin/bash
-# Runs schemathesis against a controller, and prints the number of requests last. Arguments: its Python, and the seconds.
+# Runs schemathesis against a controller, and prints the number of requests last.
+# Arguments: its Python, and the least number of requests.
 # It must be the first process of new mount, network and process namespaces, in the folder `work` of a sandbox.
 set -euo pipefail
-python=$1 seconds=$2 sandbox=$(dirname "$PWD") tests=$(dirname "$0")
+python=$1 requests_min=$2 sandbox=$(dirname "$PWD") tests=$(dirname "$0")
 
 test $$ = 1
 test "$(ip -oneline link | grep -c 'state UP')" = 0
@@ -29,11 +30,16 @@ token=$(muster operator add fuzzer --role operate)
 
 # Retries: after it has refused a request without reading its body, the server may close the connection.
 status=0
-SCHEMATHESIS_HOOKS=$tests/fuzz_api_hooks.py "$python" -B -m schemathesis.cli run openapi.json \
-  --url https://127.0.0.1:7377 --tls-verify "$XDG_STATE_HOME/muster/controller/pki/ca.crt" \
-  --header "Authorization: Bearer $token" --max-time "$seconds" --seed 1 --request-timeout 60 --no-color \
-  --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance \
-  --request-retries 2 --suppress-health-check all || status=$?
+seed=0
+touch requests
+while [ $status = 0 ] && [ "$(wc -l <requests)" -lt "$requests_min" ]; do
+  seed=$((seed + 1))
+  SCHEMATHESIS_HOOKS=$tests/fuzz_api_hooks.py "$python" -B -m schemathesis.cli run openapi.json \
+    --url https://127.0.0.1:7377 --tls-verify "$XDG_STATE_HOME/muster/controller/pki/ca.crt" \
+    --header "Authorization: Bearer $token" --max-examples 50 --seed $seed --request-timeout 60 --no-color \
+    --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance \
+    --request-retries 2 --suppress-health-check all || status=$?
+done
 cat serve.log
 kill $controller
 wait $controller

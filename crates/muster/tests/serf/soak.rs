@@ -1,7 +1,7 @@
 //! Many agents on few processors with other load: no running agent may be reported as failed.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use muster_testkit::{Network, Running, count, figure, require_networks};
 use nix::sys::signal::Signal;
@@ -40,7 +40,7 @@ fn knows(agent: &mut Running, members: usize) {
 #[test]
 fn no_running_agent_is_declared_failed() {
     require_networks();
-    let (size, loops, time) = count((30, 2, Duration::from_secs(10)), (100, 8, Duration::from_mins(3)));
+    let (size, loops, pauses) = count((30, 2, 2), (100, 8, 30));
     let network = Network::new();
     let _inside = network.enter();
     let mut first = start(1);
@@ -56,24 +56,21 @@ fn no_running_agent_is_declared_failed() {
             Running::start(command)
         })
         .collect();
-    let begun = Instant::now();
-    let mut stopped = 0;
-    while begun.elapsed() < time {
+    for stopped in 0..pauses {
         // Far from the previous one, so that each gets its turn.
         let agent = &agents[stopped * 37 % size];
         agent.signal(Signal::SIGSTOP);
         std::thread::sleep(STOP);
         agent.signal(Signal::SIGCONT);
         std::thread::sleep(PAUSE);
-        stopped += 1;
     }
     drop(busy);
     // Killed quickly enough that no agent reports another one as failed.
     let said: Vec<String> = agents.into_iter().map(|agent| agent.kill().stdout).collect();
     let lines = |part: &str| said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(part)).count();
     let failed = lines(FAILED);
-    let run = format!("{size}-agents-{loops}-busy-loops-{}-s", time.as_secs());
-    figure(&format!("{run}:-pauses"), stopped);
+    let run = format!("{size}-agents-{loops}-busy-loops");
+    figure(&format!("{run}:-pauses"), pauses);
     figure(&format!("{run}:-suspicions-refuted"), lines("Refuting a suspect message"));
     figure(&format!("{run}:-declared-failed"), failed);
     let reported: Vec<&str> = said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(FAILED)).collect();

@@ -13,30 +13,35 @@ use super::Part;
 struct Target {
     /// Its name in the fuzz program.
     name: &'static str,
+    /// How many inputs it must pass. Each number takes about five minutes.
+    inputs: u64,
     /// Files and folders from which the first inputs are taken.
     seeds: &'static [&'static str],
 }
 
 const TARGETS: [Target; 10] = [
-    Target { name: "yaml", seeds: &["examples", "recipes", "crates/base/doc/tests/yaml.rs"] },
-    Target { name: "node-sets", seeds: &["crates/base/types/src/nodeset/tests.rs"] },
+    Target { name: "yaml", inputs: 2_000_000, seeds: &["examples", "recipes", "crates/base/doc/tests/yaml.rs"] },
+    Target { name: "node-sets", inputs: 400_000, seeds: &["crates/base/types/src/nodeset/tests.rs"] },
     Target {
         name: "templates",
+        inputs: 200_000,
         seeds: &["crates/base/doc/tests/template.rs", "crates/base/doc/tests/common/render.rs"],
     },
-    Target { name: "cloud-config", seeds: &["crates/core/cloudinit/tests"] },
-    Target { name: "serf", seeds: &["crates/core/gossip/tests/fixtures"] },
-    Target { name: "occopus", seeds: &["crates/core/occopus/src/dump.rs", "crates/core/occopus/src/scalar.rs"] },
-    Target { name: "sizes", seeds: &["crates/base/types/src/size.rs"] },
-    Target { name: "durations", seeds: &["crates/base/doc/src/scalar.rs"] },
-    Target { name: "dhcp", seeds: &["crates/clients/netboot/tests/common/dhcp.txt"] },
-    Target { name: "tftp", seeds: &["crates/clients/netboot/tests/common/tftp.txt"] },
+    Target { name: "cloud-config", inputs: 700_000, seeds: &["crates/core/cloudinit/tests"] },
+    Target { name: "serf", inputs: 2_000_000, seeds: &["crates/core/gossip/tests/fixtures"] },
+    Target {
+        name: "occopus",
+        inputs: 400_000,
+        seeds: &["crates/core/occopus/src/dump.rs", "crates/core/occopus/src/scalar.rs"],
+    },
+    Target { name: "sizes", inputs: 1_500_000, seeds: &["crates/base/types/src/size.rs"] },
+    Target { name: "durations", inputs: 3_000_000, seeds: &["crates/base/doc/src/scalar.rs"] },
+    Target { name: "dhcp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/dhcp.txt"] },
+    Target { name: "tftp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/tftp.txt"] },
 ];
 
 /// Each uses one CPU.
 pub(super) const TARGETS_AT_ONCE: usize = 2;
-/// The time of each target.
-const SECONDS: usize = 300;
 /// Longest input, and the limits for its processing time and memory.
 const INPUT_BYTES_MAX: usize = 8 << 10;
 const INPUT_SECONDS_MAX: usize = 5;
@@ -76,7 +81,8 @@ fn run(target: &Target, program: &Path, folder: &Path, figures: &mut Vec<String>
     let log = folder.join("log");
     // The log may contain the parser's input, which need not be UTF-8.
     let reported = String::from_utf8_lossy(&fs_err::read(&log)?).into_owned();
-    figures.extend(after(&reported, "stat::number_of_executed_units:").map(|inputs| format!("inputs {inputs}")));
+    let inputs: Option<u64> = after(&reported, "stat::number_of_executed_units:").and_then(|text| text.parse().ok());
+    figures.extend(inputs.map(|inputs| format!("inputs {inputs}")));
 
     ensure!(
         status.success(),
@@ -85,6 +91,13 @@ fn run(target: &Target, program: &Path, folder: &Path, figures: &mut Vec<String>
         log.display(),
         program.display(),
         name = target.name
+    );
+    ensure!(
+        inputs >= Some(target.inputs),
+        "{} has ended before {} inputs; see {}",
+        target.name,
+        target.inputs,
+        log.display()
     );
     Ok(Outcome::Passed)
 }
@@ -104,7 +117,7 @@ fn start(target: &Target, program: &Path, folder: &Path) -> Result<Child> {
     }
     let log = fs_err::File::create(folder.join("log"))?;
     let options = [
-        format!("-max_total_time={SECONDS}"),
+        format!("-runs={}", target.inputs),
         format!("-max_len={INPUT_BYTES_MAX}"),
         format!("-timeout={INPUT_SECONDS_MAX}"),
         format!("-rss_limit_mb={MEMORY_MIB_MAX}"),
