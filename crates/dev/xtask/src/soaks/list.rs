@@ -75,17 +75,20 @@ pub const SOAKS: &[Soak] = &[
                calls are throttled and rejected (`crashes`). The second test damages the cluster from outside between \
                random actions of a user (`damages`). After each run there must be no duplicate machine, none left \
                over, no lost node, and an empty plan. Another test crashes at every single call of a build, a change \
-               and a removal.",
-        sources: &[&["crates/services/engine", "crates/core/plan", "crates/core/spec"]],
+               and a removal. With simulated agents, 5,000 seeds roll out good and bad edits under crashes, lost \
+               messages and nodes that are off (`rollouts`); that part passes if all violations are known failures.",
+        sources: &[&["crates/services/engine", "crates/core/plan", "crates/core/spec", "crates/core/cloudinit"]],
         work: Work::Tests(Tests::new("--workspace --test engine", &["sim::", "crash::"])),
     },
     Soak {
         name: "edits",
-        what: "Runs random sequences of edits with new seeds for 10 minutes, on sandbox nodes and SSH hosts. The \
+        what: "Runs 200 random sequences of edits with new seeds, in eight parts, on sandbox nodes and SSH hosts. \
+               Another part runs 25 on used hosts with nginx, PostgreSQL and cron. The \
                edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
                [known failures](guides/testing-edits.md#known-failures).",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
-        work: Work::Tests(Tests::new("--workspace --test edits", &["random::"])),
+        // Each part runs several sequences at once.
+        work: Work::Tests(Tests::new("--workspace --test edits", &["random::"]).at_once(1)),
     },
     Soak {
         name: "rollouts",
@@ -142,7 +145,7 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "api",
-        what: "schemathesis sends generated requests to every route for five minutes, as an operator. The controller \
+        what: "schemathesis sends at least 14,000 generated requests to all routes, as an operator. The controller \
                and its cluster of sandbox nodes run in mount, network and process namespaces without a way out. No \
                response may be a server error, or differ from the OpenAPI document.",
         sources: &[
@@ -450,8 +453,8 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "agents",
-        what: "Runs a hundred Serf-compatible agents on this machine next to busy loops, and stops one at a time \
-               (SIGSTOP) for five seconds: none may be declared failed.",
+        what: "Runs a hundred Serf-compatible agents on this machine next to busy loops, and stops 30 of them \
+               (SIGSTOP), one at a time, for five seconds: none may be declared failed.",
         sources: &[&["crates/muster/tests/serf", "crates/core/gossip", "crates/adapters/gossip", "crates/compat/serf"]],
         work: Work::Tests(Tests::new("--workspace --test serf", &["soak::"]).alone()),
     },
@@ -572,7 +575,8 @@ pub const SOAKS: &[Soak] = &[
         name: "fuzz",
         what: "Fuzzes each of our parsers with libFuzzer, guided by code coverage: YAML trees, node sets, templates, \
                cloud-config, messages of Serf, scalars of Occopus, sizes, durations, DHCP, TFTP. None may panic, \
-               violate a property that the tests check, take 5 seconds, or need 512 MiB.",
+               violate a property that the tests check, take 5 seconds, or need 512 MiB. Each must pass a fixed \
+               number of inputs.",
         sources: &[&[
             "crates/dev/fuzz",
             "crates/core/cloudinit",
@@ -608,5 +612,18 @@ pub const SOAKS: &[Soak] = &[
             ],
         ],
         work: Work::Upgrade,
+    },
+    Soak {
+        name: "released-guides",
+        what: "Follows the guides of release 0.4 that need only sandbox nodes, with today's program. Their commands \
+               and files must work unchanged, and print what the pages expect.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            CONTROLLER,
+            TASKS,
+            &["crates/muster/tests/compatibility", "crates/app", "crates/compat", "recipes"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test compatibility", &["guides::"])),
     },
 ];
