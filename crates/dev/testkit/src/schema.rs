@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use boon::{Compiler, SchemaIndex};
-use serde_json::Value;
+use boon::{Compiler, SchemaIndex, Schemas};
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/output.schema.json");
 /// Keywords whose subschemas apply to the same value as the schema that contains them.
@@ -15,8 +16,10 @@ const FAILURES: [&str; 2] = ["error", "validate"];
 const WORDS_MAX: usize = 3;
 
 struct Published {
-    schemas: boon::Schemas,
-    documents: BTreeMap<String, SchemaIndex>,
+    dialect: Value,
+    definitions: Map<String, Value>,
+    /// Keyed by document. Each test is a process, and compiling all schemas would take longer than most tests.
+    compiled: Mutex<BTreeMap<String, (Schemas, SchemaIndex)>>,
 }
 
 /// Why a document is not valid output of this command; `is_line`: as a line of `--jsonl`.
@@ -27,9 +30,10 @@ pub(crate) fn complaint(command: &str, document: &Value, is_line: bool) -> Optio
     let own_line = format!("{name}-line");
     let lines: &[&str] = if is_line { &[&own_line, "up-line"] } else { &[] };
     let mut complaints = String::new();
-    for name in [name.as_str()].iter().chain(lines).chain(&FAILURES) {
-        let Some(index) = published.documents.get(*name) else { continue };
-        match published.schemas.validate(document, *index) {
+    for name in [name.as_str()].iter().chain(lines).chain(&FAILURES).filter(|name| published.has_document(name)) {
+        let mut compiled = published.compiled.lock();
+        let (schemas, index) = compiled.entry((*name).to_owned()).or_insert_with(|| published.compile(name));
+        match schemas.validate(document, *index) {
             Ok(()) => return None,
             Err(error) => complaints.extend([error.to_string(), "\n".to_owned()]),
         }
@@ -42,19 +46,34 @@ impl Published {
         let text = fs_err::read_to_string(FILE).expect("schemas are published");
         let mut published: Value = serde_json::from_str(&text).expect("a schema is JSON");
         let definitions = published["$defs"].as_object_mut().expect("all documents are in one schema");
-        // Definitions of documents are named after their commands, those of their parts after types.
-        let is_document = |name: &str| name.starts_with(|letter: char| letter.is_ascii_lowercase());
-        let names: Vec<String> = definitions.keys().filter(|name| is_document(name)).cloned().collect();
-        definitions.iter_mut().for_each(|(name, definition)| close(definition, is_document(name)));
-        let (mut compiler, mut schemas) = (Compiler::new(), boon::Schemas::new());
-        compiler.add_resource(FILE, published).expect("it was not there before");
-        let documents = names.into_iter().map(|name| {
-            let index = compiler.compile(&format!("{FILE}#/$defs/{name}"), &mut schemas);
-            let index = index.unwrap_or_else(|error| panic!("{name} has no right schema: {error:#}"));
-            (name, index)
-        });
-        let documents = documents.collect();
-        Self { schemas, documents }
+        let definitions = std::mem::take(definitions);
+        Self { dialect: published["$schema"].take(), definitions, compiled: Mutex::default() }
+    }
+
+    /// Definitions of documents are named after their commands, those of their parts after types.
+    fn has_document(&self, name: &str) -> bool {
+        name.starts_with(|letter: char| letter.is_ascii_lowercase()) && self.definitions.contains_key(name)
+    }
+
+    fn compile(&self, document: &str) -> (Schemas, SchemaIndex) {
+        let mut needed = Map::new();
+        let mut waiting = vec![document];
+        while let Some(name) = waiting.pop() {
+            if !needed.contains_key(name) {
+                add_references(&self.definitions[name], &mut waiting);
+                let mut definition = self.definitions[name].clone();
+                close(&mut definition, self.has_document(name));
+                needed.insert(name.to_owned(), definition);
+            }
+        }
+
+        let mut compiler = Compiler::new();
+        compiler
+            .add_resource(FILE, json!({ "$schema": self.dialect, "$defs": needed }))
+            .expect("it was not there before");
+        let mut schemas = Schemas::new();
+        let index = compiler.compile(&format!("{FILE}#/$defs/{document}"), &mut schemas);
+        (schemas, index.unwrap_or_else(|error| panic!("{document} has no right schema: {error:#}")))
     }
 
     /// The name of the schema: the first words of the command line that form a command, which may end with a flag.
@@ -66,7 +85,19 @@ impl Published {
             (1..=longest).rev().map(move |length| (start, length))
         });
         let mut names = names.map(|(start, length)| words[start..start + length].join("-").replace("---", "-"));
-        names.find(|name| self.documents.contains_key(name))
+        names.find(|name| self.has_document(name))
+    }
+}
+
+/// Adds the names of the definitions to which a schema refers directly.
+fn add_references<'a>(schema: &'a Value, names: &mut Vec<&'a str>) {
+    match schema {
+        Value::Object(entries) => {
+            names.extend(schema["$ref"].as_str().and_then(|target| target.strip_prefix("#/$defs/")));
+            entries.values().for_each(|inner| add_references(inner, names));
+        }
+        Value::Array(items) => items.iter().for_each(|inner| add_references(inner, names)),
+        _ => {}
     }
 }
 
@@ -96,6 +127,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn every_document_has_a_valid_schema() {
+        let published = Published::read();
+        let documents = published.definitions.keys().filter(|name| published.has_document(name));
+        let compiled: Vec<_> = documents.map(|name| published.compile(name)).collect();
+        assert!(compiled.len() > 50);
+    }
 
     #[test]
     fn fields_are_neither_missing_nor_new_nor_of_another_type() {
