@@ -1,4 +1,4 @@
-//! Makes the release build smaller by folding identical functions, if the linker can: lld can, GNU ld cannot.
+//! Makes the program smaller, and the debug build start faster, if the linker has the options for that.
 
 use std::env::var;
 use std::error::Error;
@@ -6,23 +6,38 @@ use std::fs::File;
 use std::io::Write as _;
 use std::process::Command;
 
-const FOLD: &str = "-Wl,--icf=all";
+/// Folds identical functions. lld can do that, GNU ld cannot.
+const FOLD: &[&str] = &["-Wl,--icf=all"];
+/// Tests start the debug build thousands of times, and relocating it would take half of each start. With `-static`
+/// instead of the second option, each backtrace would first sort the unwind tables.
+const FIXED_ADDRESS: &[&str] = &["-no-pie", "-Wl,--no-dynamic-linker"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    if var("PROFILE")? == "release" && linker_can_fold()? {
-        println!("cargo::rustc-link-arg-bins={FOLD}");
+    let is_static = var("CARGO_ENCODED_RUSTFLAGS")?.contains("+crt-static");
+    if is_static && var("PROFILE")? == "debug" {
+        link_with(FIXED_ADDRESS)?;
+    }
+    link_with(FOLD)
+}
+
+fn link_with(options: &[&str]) -> Result<(), Box<dyn Error>> {
+    if linker_accepts(options)? {
+        for option in options {
+            println!("cargo::rustc-link-arg-bins={option}");
+        }
     }
     Ok(())
 }
 
 /// Links an empty program with the settings of this build.
-fn linker_can_fold() -> Result<bool, Box<dyn Error>> {
+fn linker_accepts(options: &[&str]) -> Result<bool, Box<dyn Error>> {
     let folder = var("OUT_DIR")?;
     let source = format!("{folder}/empty.rs");
     File::create(&source)?.write_all(b"fn main() {}")?;
     let mut rustc = Command::new(var("RUSTC")?);
-    rustc.args([&source, "--out-dir", &folder, "--target", &var("TARGET")?, &format!("-Clink-arg={FOLD}")]);
+    rustc.args([&source, "--out-dir", &folder, "--target", &var("TARGET")?]);
+    rustc.args(options.iter().map(|option| format!("-Clink-arg={option}")));
     rustc.args(var("CARGO_ENCODED_RUSTFLAGS")?.split_terminator('\x1f'));
     rustc.args(var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
     Ok(rustc.output()?.status.success())

@@ -94,7 +94,8 @@ fn output_is_kept_without_holes(sandbox: &Sandbox) {
     // A line that never ends must not take quadratic time, and is printed in pieces.
     let script = "head -c 20000000 /dev/zero | tr '\\0' x";
     let output = sandbox.muster(&["exec", "web-[1-2]", "--", "sh", "-c", script]).success();
-    assert_eq!(output.stdout.matches('x').count(), 40_000_000);
+    let pieces: String = output.stdout.lines().map(|line| &line["web-1  ".len()..]).collect();
+    assert!(pieces == "x".repeat(40_000_000), "{} bytes", pieces.len());
     assert!(output.stdout.lines().all(|line| line.starts_with("web-")));
     // Control characters are escaped if several nodes share the terminal.
     let output = sandbox.muster(&["exec", "web-[1-2]", "--", "printf", "a\\rb\\033[2J\\r\\n"]).success();
