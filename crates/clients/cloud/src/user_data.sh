@@ -23,3 +23,4 @@ echo "$account ALL=(ALL) NOPASSWD: ALL" >"/etc/sudoers.d/$account"
 chmod 440 "/etc/sudoers.d/$account"
 echo "$key" >"$home/.ssh/authorized_keys"
 if [ -e /sys/fs/selinux/enforce ]; then chcon -R -t ssh_home_t "$home/.ssh"; fi
+flush "$data/bootstrap.json" "/etc/sudoers.d/$account" "$home/.ssh/authorized_keys"

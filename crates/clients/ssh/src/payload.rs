@@ -53,6 +53,7 @@ const TAKE: &str = r#"umask 077; new=$f.new.$$
 trap 'rm -f "$new"' EXIT; trap 'exit 1' HUP PIPE TERM
 content >"$new" || exit 1
 [ "$(hash "$new")" = "$sha" ] || { echo "the SHA-256 of the copy of $f is wrong" >&2; exit 1; }
+sync "$new" 2>/dev/null
 chmod "$mode" "$new" && mv -f "$new" "$f"
 "#;
 

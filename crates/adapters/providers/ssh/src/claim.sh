@@ -30,14 +30,17 @@ take() {
     umask 077
     mkdir -p "$home" || return 1
     if ! printf '%s\n' "$1" | cat >"$claim_file.$$"; then rm -f "$claim_file.$$"; rmdir "$home" 2>/dev/null; return 1; fi
+    flush "$claim_file.$$"
     if is_claimed_by "$3"; then mv -f "$claim_file.$$" "$claim_file"; else ln "$claim_file.$$" "$claim_file"; fi
     rm -f "$claim_file.$$"
     [ -e "$claim_file" ] || return 1
     is_claimed_by "$2" || return 0
     printf '%s\n' "$5" | cat >"$home/remove" || return 1
+    flush "$home/remove" "$home"
     [ -n "$4" ] || return 0
     [ -s "$home/inventory" ] || inventory >"$home/inventory" || return 1
-    mkdir -p "$data" && printf '%s\n' "$4" | cat >"$data/bootstrap.json"
+    mkdir -p "$data" && printf '%s\n' "$4" | cat >"$data/bootstrap.json" || return 1
+    flush "$home/inventory" "$data/bootstrap.json"
 }
 
 # OUTPUT: takes over what the removal of this host's former node has printed. What that node added is still the cluster's.
@@ -47,7 +50,8 @@ inherit() {
     before=$(printf '%s\n' "$1" | awk 'NR == FNR { added[$0]; next } !($0 in added)' - "$home/inventory") || return 1
     printf '%s\n' "$before" | cat >"$home/inventory" || return 1
     records=$(printf '%s\n' "$1" | sed -n 's/^handover //p')
-    [ -z "$records" ] || printf '%s\n' "$records" | cat >"$home/handover.json"
+    [ -z "$records" ] || printf '%s\n' "$records" | cat >"$home/handover.json" || return 1
+    flush "$home/inventory" "$home/handover.json"
 }
 
 # Whether a configuration has been applied, or an earlier one has left something.
@@ -113,12 +117,12 @@ assign_address() {
     lock_host
     umask 077
     rm -f "$home/restored"
-    printf '%s\n' "$3" | cat >"$home/remove.new" && mv -f "$home/remove.new" "$home/remove" || return 1
+    printf '%s\n' "$3" | cat >"$home/remove.new" && flush "$home/remove.new" && mv -f "$home/remove.new" "$home/remove" || return 1
     if [ "$2" = false ] && [ "$(cat "$data/address" 2>/dev/null)" = "$1" ]; then return; fi
     ensure_init
     if agent_runs; then stop_agent; fi
     if [ "$2" = true ]; then rm -f "$data/gossip.json"; fi
-    mkdir -p "$data" && printf '%s\n' "$1" | cat >"$data/address"
+    mkdir -p "$data" && printf '%s\n' "$1" | cat >"$data/address" && flush "$data/address"
 }
 
 # TOKEN FILE TEXT [FILE TEXT]...: replaces files while the agent is stopped, if the claim has this token. All are written
@@ -130,13 +134,13 @@ hand_over() {
     files=
     while [ $# -gt 0 ]; do
         (umask 077; mkdir -p "${1%/*}" && printf '%s' "$2" | cat >"$1.new") || return 1
-        sync "$1.new" 2>/dev/null
+        flush "$1.new"
         files="$files $1"
         shift 2
     done
     ensure_init
     if agent_runs; then stop_agent || return 1; fi
     for file in $files; do mv -f "$file.new" "$file" || return 1; done
-    sync "$data" "$home" 2>/dev/null
+    flush "$data" "$home"
     if [ -x "$program" ] && [ -e "$data/bootstrap.json" ]; then start_agent; fi
 }

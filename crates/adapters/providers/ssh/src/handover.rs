@@ -27,6 +27,10 @@ impl Handovers {
     pub(crate) async fn deliver(&self, host: &Target, session: &Session) -> Result<(), SshError> {
         let recent = self.0.lock().remove(host).filter(|(time, _)| time.elapsed() < VALIDITY);
         let Some((_, output)) = recent else { return Ok(()) };
-        session.run(&format!("{FUNCTIONS}inherit {}", quote(&output))).await?.text().map(drop)
+        session
+            .run(&format!("{}{FUNCTIONS}inherit {}", muster_ssh::install::FUNCTIONS, quote(&output)))
+            .await?
+            .text()
+            .map(drop)
     }
 }

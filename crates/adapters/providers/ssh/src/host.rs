@@ -148,7 +148,11 @@ pub(crate) async fn assign_address(session: &Session, record: &Record, address: 
 
 /// Stores a text that is listed when the host leaves.
 pub(crate) async fn note_remaining(session: &Session, text: &str) -> Result<(), SshError> {
-    let script = format!("{FUNCTIONS}printf 'remains %s\\n' {} | cat >\"$home/remains\"", quote(text));
+    let script = format!(
+        "{}{FUNCTIONS}printf 'remains %s\\n' {} | cat >\"$home/remains\" && flush \"$home/remains\"",
+        install::FUNCTIONS,
+        quote(text)
+    );
     session.run(&script).await?.text().map(drop)
 }
 

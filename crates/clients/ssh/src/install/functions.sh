@@ -12,6 +12,9 @@ ensure_init() {
     else init=none; fi
 }
 
+# PATH...: makes files and the entries of folders outlast a power failure. Some file systems cannot do that.
+flush() { sync "$@" 2>/dev/null || :; }
+
 # Called by the removal when the agent has stopped, and its program and data still exist. Scripts may redefine it.
 before_deletion() { :; }
 

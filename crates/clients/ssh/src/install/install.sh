@@ -11,7 +11,7 @@ if selinuxenabled 2>/dev/null; then chcon -t bin_t "$program" || :; fi
 put() {
     if [ -f "$1" ] && [ "$(cat "$1")" = "$3" ]; then return; fi
     (umask 077; printf '%s\n' "$3" >"$1.$$")
-    chmod "$2" "$1.$$"; mv -f "$1.$$" "$1"
+    chmod "$2" "$1.$$"; flush "$1.$$"; mv -f "$1.$$" "$1"
     changed=yes
 }
 
@@ -28,5 +28,6 @@ openrc)
 none)
     put "$supervisor_file" 755 "${supervise%?}" ;;
 esac
+flush "$data" "${program%/*}" "${unit_file%/*}" "${unit_file%/*}"/*.wants /etc/runlevels/default
 if agent_runs && { [ "$changed" = yes ] || agent_is_outdated; }; then stop_agent; fi
 start_agent

@@ -173,7 +173,7 @@ async fn store_searches(node: &NodeRun<'_>) -> Result<(), Stop> {
     let mut script = vec![format!("set -e; umask 077; cd {HOST_FOLDER}")];
     for (data, hook) in declared_data(node).iter().zip(drain::hooks_of(node, HookKind::FindData)?) {
         let (path, text) = (format!("data/{}", data.key), quote(&hook.command));
-        script.push(format!("path={path}; mkdir -p ${{path%/*}}; printf '%s\\n' {text} >$path"));
+        script.push(format!("path={path}; mkdir -p ${{path%/*}}; printf '%s\\n' {text} >$path; sync $path || :"));
     }
     let (link, script) = (node.link()?, script.join("\n"));
     let result = tokio::time::timeout(node.run.config.limits.reach, output(&*link, &script)).await;
