@@ -102,6 +102,7 @@ pub(in crate::apply) fn was_started_by_document(path: &Path, service: &str) -> b
 /// The state of a unit of any kind.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct UnitState {
+    pub(super) exists: bool,
     /// It also counts as active while it starts or stops.
     pub(super) is_active: bool,
     pub(super) is_enabled: bool,
@@ -112,12 +113,13 @@ pub(super) fn unit_state(machine: &Machine, unit: &str) -> io::Result<UnitState>
         return Ok(UnitState::default());
     };
     let output =
-        subprocess::command(&program, &["show", "--property=ActiveState,UnitFileState", "--", unit]).output()?;
+        subprocess::command(&program, &["show", "--property=LoadState,ActiveState,UnitFileState", "--", unit]).output()?;
     if !output.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
     let has = |line: &str| String::from_utf8_lossy(&output.stdout).lines().any(|found| found == line);
     Ok(UnitState {
+        exists: !has("LoadState=not-found"),
         is_active: !(has("ActiveState=inactive") || has("ActiveState=failed")),
         is_enabled: has("UnitFileState=enabled"),
     })

@@ -45,6 +45,6 @@ impl Undoer<'_> {
     }
 }
 
-fn failure(source: io::Error) -> StepError {
+pub(super) fn failure(source: io::Error) -> StepError {
     StepError::Program { program: "systemctl".to_owned(), source }
 }

@@ -5,6 +5,7 @@ use std::io;
 use muster_cloudinit::{Effect, StepKind};
 use tokio::time::Instant;
 
+use super::declared_units::failure;
 use super::{Assessment, NO_RECORD, Undoer};
 use crate::apply::limit::COMMAND_TIMEOUT;
 use crate::apply::steps::blocks::Block;
@@ -14,11 +15,13 @@ use crate::apply::steps::undo::change::{Change, MountChange, link_key, mount_key
 use crate::apply::steps::undo::files::{link_value, undo_link};
 use crate::apply::steps::undo::system::{run, systemctl};
 use crate::apply::steps::undo::{Ledger, fstab};
-use crate::apply::steps::{StepError, mounts, names};
+use crate::apply::steps::{StepError, mounts, names, services};
 use crate::apply::{run_briefly, shell};
 
 /// The script of a recipe's unit leaves a file here, without which the unit does not start.
 const UNITS_DONE: &str = "/var/lib/muster-units";
+/// The drop-in that asks for that file. It is written after the script, unless the image has it.
+const HOLD_FILE: &str = "muster-configured.conf";
 const LOCALTIME: &str = "/etc/localtime";
 /// The state `LISTEN` in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
@@ -30,6 +33,7 @@ pub(in crate::apply) async fn record_unit(machine: &Machine, kind: &StepKind) ->
     let Some(unit) = file.unit().filter(|_| file.starts_unit() && !machine.inside(&file.path).exists()) else {
         return Ok(());
     };
+    let_existing_unit_start(machine, &unit)?;
     let ledger = Ledger::on(machine);
     for question in ["is-active", "is-enabled"] {
         if ledger.is_existing_host && systemctl(machine, &[question, "--", &unit]).await {
@@ -37,6 +41,34 @@ pub(in crate::apply) async fn record_unit(machine: &Machine, kind: &StepKind) ->
         }
     }
     ledger.put(Change::Unit(unit))
+}
+
+/// A unit that the machine had, such as sshd, must start as before if the run fails before the unit's script. It need not be
+/// active or enabled: a socket may start it.
+fn let_existing_unit_start(machine: &Machine, unit: &str) -> Result<(), StepError> {
+    let is_held_by_image = machine.inside(&format!("/etc/systemd/system/{unit}.d/{HOLD_FILE}")).exists();
+    if is_held_by_image
+        || is_defined_by_cluster(machine, unit)?
+        || !services::unit_state(machine, unit).map_err(failure)?.exists
+    {
+        return Ok(());
+    }
+
+    let done = machine.inside(UNITS_DONE);
+    let path = done.join(unit.trim_end_matches(".service"));
+    if path.exists() {
+        return Ok(());
+    }
+    fs_err::create_dir_all(done)
+        .and_then(|()| muster_stdx::write_atomic(&path, b"", 0o644))
+        .map_err(StepError::write(&path))
+}
+
+fn is_defined_by_cluster(machine: &Machine, unit: &str) -> Result<bool, StepError> {
+    let unit_file = |folder: &str| machine.inside(folder).join("systemd/system").join(unit);
+    let is_of_package = unit_file("/lib").exists() || unit_file("/usr/lib").exists();
+    let record = Ledger::on(machine).file(&unit_file("/etc"))?;
+    Ok(!is_of_package && record.is_some_and(|file| file.original.is_none()))
 }
 
 /// Whether a program other than the agent may listen on the port. The agent closes its own ports.
@@ -82,10 +114,7 @@ impl Undoer<'_> {
             return Ok(Assessment::Gone);
         }
 
-        let unit_file = |folder: &str| machine.inside(folder).join("systemd/system").join(name);
-        let is_of_package = unit_file("/lib").exists() || unit_file("/usr/lib").exists();
-        let record = self.ledger().file(&unit_file("/etc"))?;
-        let has_defined = !is_of_package && record.is_some_and(|file| file.original.is_none());
+        let has_defined = is_defined_by_cluster(machine, name)?;
         let has_started = self.ledger().get(&Change::Unit(name.to_owned()).key())?.is_some();
         Ok(if has_started && self.is_unit_of_host(name)? {
             Assessment::Undo("it is stopped")
