@@ -6,14 +6,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::PATIENCE;
 use crate::ssh_hosts::TOOLS;
-use crate::{Inside, Network, Sandbox, require_networks, skipped, wait_for};
+use crate::{Inside, Network, Sandbox, debian, require_networks, skipped, wait_for};
 
 const BOOT: &str = include_str!("cloud_machines.sh");
 const DEBIAN: &str = include_str!("cloud_debian.sh");
@@ -77,24 +76,8 @@ impl CloudMachines {
     /// Makes all machines boot Debian 12 with systemd, cloud-init and the packages of Slurm. Builds that system, so it must be
     /// called before `enter`, with a sandbox that has the shared images.
     pub fn use_debian(&self, sandbox: &Sandbox) {
-        let layers = [&["--with", PACKAGES][..], &[]].map(|packages| {
-            let build = sandbox.start(&[&["image", "build", "debian-12", "--json"], packages].concat());
-            let built = build.wait_within(Duration::from_mins(20)).success().json();
-            format!(
-                "{}/images/layers/{}/root",
-                crate::images().display(),
-                built["images"][0]["id"].as_str().unwrap_or_default()
-            )
-        });
-        fs_err::write(self.folder.path().join("layers"), layers.join(":")).expect(WRITABLE);
+        fs_err::write(self.folder.path().join("layers"), debian::layers(sandbox, PACKAGES)).expect(WRITABLE);
         run(Command::new("find").args(["usr", "etc", "-mindepth", "1", "-delete"]).current_dir(self.image(None)));
-    }
-
-    /// Contains the control groups of machines with systemd.
-    fn cgroup(&self) -> PathBuf {
-        let unified = Path::new("/sys/fs/cgroup/unified");
-        let root = if unified.exists() { unified } else { Path::new("/sys/fs/cgroup") };
-        root.join(self.folder.path().file_name().unwrap_or_default())
     }
 
     /// Lets the owner reach private addresses, as a VPN does.
@@ -175,7 +158,8 @@ impl CloudMachines {
         command.env("place", place).env("image", self.image(boot.image.filter(|_| self.image(boot.image).exists())));
         command.env("router", self.router.path()).env("link", &link).env("private", boot.private.to_string());
         command.env("public", boot.public.map(|address| address.to_string()).unwrap_or_default());
-        command.env("debian", DEBIAN).env("cgroup", self.cgroup().join(&link));
+        command.env("debian", [DEBIAN, debian::START_SYSTEMD].concat());
+        command.env("cgroup", debian::cgroup_for(self.folder.path()).join(&link));
         command.stdin(Stdio::piped()).stdout(console.try_clone().expect(WRITABLE)).stderr(console);
         let process = command.spawn().expect("`unshare` can be started");
         self.running.lock().insert(boot.id.to_owned(), Running { process, link });
@@ -232,9 +216,7 @@ impl CloudMachines {
 impl Drop for CloudMachines {
     fn drop(&mut self) {
         self.running.lock().clear();
-        if self.cgroup().exists() {
-            run(Command::new("find").arg(self.cgroup()).args(["-type", "d", "-delete"]));
-        }
+        debian::remove_cgroups(self.folder.path());
     }
 }
 

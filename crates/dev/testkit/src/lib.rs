@@ -3,6 +3,7 @@
 //! All functions panic when they fail: a test that cannot be set up has failed.
 
 mod cloud_machines;
+mod debian;
 pub mod ec2;
 pub mod guide;
 mod http_mock;
@@ -11,6 +12,7 @@ mod network;
 mod python;
 mod qemu;
 pub mod recovery;
+mod repository;
 mod run;
 mod sandbox;
 mod scale;
@@ -32,13 +34,14 @@ pub use network::nat_sites::NatSites;
 pub use network::{Inside, Network, Rack, pxe};
 pub use python::python;
 pub use qemu::Qemu;
+pub use repository::{Package, Repository};
 pub use run::{Output, Running, copy_program};
 pub use sandbox::{Sandbox, images};
 pub use scale::{count, figure, skipped};
 pub use servers::kubernetes;
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
-pub use ssh_hosts::{SshHosts, TOOLS};
+pub use ssh_hosts::{SshHosts, TOOLS, UsedHost};
 pub use stripped::{install_released, program_of_soak, replace_program, stripped};
 pub use traces::Traces;
 pub use wait::{PATIENCE, wait_for};

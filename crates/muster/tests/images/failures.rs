@@ -3,9 +3,8 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use muster_testkit::{Output, Sandbox, Traces};
+use muster_testkit::{Output, Package, Repository, Sandbox, Traces};
 
-use crate::repository::{Package, Repository};
 use crate::{Images, base, build, new_sandbox, run};
 
 #[track_caller]

@@ -2,11 +2,10 @@
 
 use std::process::Command;
 
-use muster_testkit::{PATIENCE, Running, Sandbox, wait_for};
+use muster_testkit::{PATIENCE, Package, Repository, Running, Sandbox, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::repository::{Package, Repository};
 use crate::{Images, base, build, new_sandbox, run};
 
 /// Hangs if the builder's environment requests it, until something is written to its pipe.

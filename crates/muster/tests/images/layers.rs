@@ -1,8 +1,7 @@
 //! The content of images, and when they can be removed.
 
-use muster_testkit::require_nodes;
+use muster_testkit::{Package, Repository, require_nodes};
 
-use crate::repository::{Package, Repository};
 use crate::{Images, base, build, listed, new_sandbox, run};
 
 /// Changes the base image in every way that a layer must record.

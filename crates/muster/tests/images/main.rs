@@ -8,16 +8,13 @@ mod imported;
 mod installed;
 mod interrupted;
 mod layers;
-mod repository;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox, program};
+use muster_testkit::{Output, Repository, Running, Sandbox, program};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::repository::Repository;
 
 fn new_sandbox() -> Sandbox {
     Sandbox::new(program!()).with_images()

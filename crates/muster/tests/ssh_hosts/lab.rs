@@ -25,6 +25,11 @@ impl Lab {
         Self::on(SshHosts::with_program(count, &crate::program()))
     }
 
+    /// The hosts have systemd and real services.
+    pub(crate) fn used(count: u8) -> Self {
+        Self::on(SshHosts::used(count, &crate::program()))
+    }
+
     pub(crate) fn on(hosts: SshHosts) -> Self {
         Self { _inside: hosts.enter(), sandbox: Sandbox::new(crate::program()), hosts }
     }
@@ -32,6 +37,12 @@ impl Lab {
     /// Writes the cluster file with these keys for the group `web`.
     pub(crate) fn describe(&self, group: &str) {
         self.describe_with("", "", group);
+    }
+
+    /// The same for used hosts: with the edition, and the password for `sudo`.
+    pub(crate) fn describe_used(&self, group: &str) {
+        let top = format!("edition: 2027\nsecrets: {{ sudo: {{ command: echo {} }} }}", self.hosts.password());
+        self.describe_with(&top, "sudo_password: sudo", group);
     }
 
     /// The same, with further keys at the top and in `ssh`.

@@ -26,7 +26,9 @@ mod slurm;
 mod spares;
 mod stock_linux;
 mod transfer;
+mod units;
 mod used;
+mod used_hosts;
 mod vm;
 
 use std::path::PathBuf;

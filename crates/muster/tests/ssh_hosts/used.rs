@@ -1,12 +1,11 @@
 //! Hosts that have accounts, files and mounts already, and an administrator who goes on changing them.
 
-use muster_testkit::{Sandbox, require_nodes, wait_for};
+use muster_testkit::wait_for;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
-use crate::machines::Machines;
 
 const ACCESS: &str =
     r#"getfacl -p /etc/site.conf; python3 -Sc 'import os; print(os.getxattr("/etc/site.conf", "user.origin"))'"#;
@@ -236,27 +235,18 @@ vars: {{ users: [{{ name: asked, uid: 4002 }}, {{ name: remote, uid: 70001 }}, {
 
 #[test]
 fn a_unit_of_the_cluster_is_stopped_unless_somebody_has_edited_it() {
-    require_nodes();
-    let (machines, sandbox) = (Machines::new("  box: { image: debian-12 }\n", None), Sandbox::new(crate::program()));
+    let lab = Lab::used(1);
     let unit = r#""[Service]\nExecStart=sleep 900\n[Install]\nWantedBy=multi-user.target\n""#;
-    let file = format!(
-        "cluster: lab\nssh: {{ config: {} }}
-groups:
-  web:
-    hosts: [box-1]
-    files: {{ /etc/systemd/system/own.service: {unit}, /etc/systemd/system/edited.service: {unit} }}
-    cloud_init: {{ runcmd: [systemctl enable --now own edited] }}",
-        machines.config.display()
+    let group = format!(
+        "hosts: [a1],
+         files: {{ /etc/systemd/system/own.service: {unit}, /etc/systemd/system/edited.service: {unit} }},
+         cloud_init: {{ runcmd: [systemctl enable --now own edited] }}"
     );
-    sandbox.write("cluster.yaml", &file);
-    sandbox.start(&["up"]).wait_within(PATIENCE).success();
-    machines.run("box-1", "echo '# ours now' >>/etc/systemd/system/edited.service");
-    assert_says(
-        &sandbox.muster(&["down", "--yes"]).success(),
-        &["edited.service: it was changed", "whatever the commands"],
-    );
-    let found =
-        machines.run("box-1", &format!("systemctl is-active own edited; find /etc -name own.service; {TRACES}"));
+    lab.describe_with("", "user: admin", &group);
+    lab.muster("up").success();
+    lab.hosts.run("a1", "echo '# ours now' >>/etc/systemd/system/edited.service");
+    assert_says(&lab.muster("down --yes").success(), &["edited.service: it was changed", "whatever the commands"]);
+    let found = lab.hosts.run("a1", &format!("systemctl is-active own edited; find /etc -name own.service; {TRACES}"));
     assert_eq!(found, "inactive\nactive\n");
 }
 

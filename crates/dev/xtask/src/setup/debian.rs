@@ -92,7 +92,13 @@ const INSTALLED: Needs = &[
     (&[Web], &[NPM, Need { program: "chromium", package: "chromium", why: "runs the tests of the web interface" }]),
     (&[Containers], &[Need { program: "gio", package: "libglib2.0-bin", why: "Podman needs its library" }]),
     (&[Hosts, Clouds], &[Need { program: "bzip2", package: "bzip2", why: "packs an archive for sirikata-cluster" }]),
-    (&[Hosts], &[Need { program: "ping", package: "iputils-ping", why: "tests the paths of the VPN" }]),
+    (
+        &[Hosts],
+        &[
+            Need { program: "ping", package: "iputils-ping", why: "tests the paths of the VPN" },
+            Need { program: "mke2fs", package: "e2fsprogs", why: "creates the disks of used hosts" },
+        ],
+    ),
     (&[Formats], &[PYTHON]),
 ];
 

@@ -34,7 +34,7 @@ impl RaisedLimits {
     }
 
     pub(crate) fn for_areas(areas: &[Area]) -> Result<Option<Self>> {
-        areas.contains(&Area::Nodes).then(Self::raise).transpose()
+        areas.iter().any(|area| matches!(area, Area::Nodes | Area::Hosts)).then(Self::raise).transpose()
     }
 }
 

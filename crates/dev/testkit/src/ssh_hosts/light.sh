@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs hosts with sshd until it is ended: a network of their own, and for each host its own files, processes and name.
 #
-#   ssh_hosts.sh FOLDER TOOLS HOST...      HOST is NAME,BRIDGE,ADDRESS[,BRIDGE,ADDRESS]
+#   light.sh FOLDER TOOLS HOST...      HOST is NAME,BRIDGE,ADDRESS[,BRIDGE,ADDRESS]
 #
 # Runs in new network, mount and process namespaces. The owner stands on the bridge `street` at 10.91.0.1; the bridge `yard` is
 # reached through hosts on both only. Each host's files lie over those of this machine. FOLDER/ready appears when all answer.

@@ -1,16 +1,19 @@
 //! Hosts with a real sshd, in a network of their own: some on the owner's side, some behind a jump host.
 
+mod used;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::PATIENCE;
+pub use self::used::UsedHost;
 use crate::network::Network;
-use crate::{Inside, require_networks, skipped, wait_for};
+use crate::{Inside, PATIENCE, Repository, debian, require_networks, skipped, wait_for};
 
 pub const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
-const SCRIPT: &str = include_str!("ssh_hosts.sh");
+const LIGHT: &str = include_str!("light.sh");
+const WRITABLE: &str = "the test's folder can be written";
 /// What the account `asked` has to say to `sudo`.
 const PASSWORD: &str = "open sesame";
 const PASSWORD_HASH: &str =
@@ -23,10 +26,14 @@ const PASSWORD_HASH: &str =
 ///
 /// The hosts are in use: `remote` and the group `faculty` come from an NSS module, `/etc/site.conf` is private with an ACL and an
 /// extended attribute, `/data` is a mount with a file, and all share `/nfs`, which has the home of `remote` with a key.
+///
+/// These hosts start in a moment. [`Self::used`] gives slower ones, with systemd, real services and disks.
 pub struct SshHosts {
     folder: TempDir,
     holder: Child,
     network: Network,
+    /// Only used hosts have one.
+    repository: Option<Repository>,
 }
 
 impl SshHosts {
@@ -45,21 +52,19 @@ impl SshHosts {
             skipped("sshd or its NSS module is not unpacked; `cargo xtask setup` does it");
         }
         require_networks();
-        let folder = tempfile::Builder::new().prefix("muster-hosts-").tempdir().expect("there is a place for files");
-        for key in ["key", "host_key"] {
-            let mut command = Command::new("ssh-keygen");
-            command.args(["-qt", "ed25519", "-N", "", "-f"]).arg(folder.path().join(key));
-            assert!(command.status().expect("there is `ssh-keygen`").success());
-        }
-        fs_err::write(folder.path().join("password_hash"), PASSWORD_HASH).expect("a file can be written");
-        if let Some(program) = program {
-            std::os::unix::fs::symlink(program, folder.path().join("program")).expect("a link can be made");
-        }
+        let folder = new_folder(program);
         let hosts = hosts(near, behind);
-        write_settings(folder.path(), &hosts);
+        write_settings(folder.path(), &hosts, "root");
+        let mut arguments = vec![TOOLS.to_owned()];
+        arguments.extend(hosts.iter().map(|(name, place)| format!("{name},{place}")));
+        Self::hold(folder, LIGHT, &arguments)
+    }
+
+    /// Runs a script as the first process of new namespaces, and waits until it is ready.
+    fn hold(folder: TempDir, script: &str, arguments: &[String]) -> Self {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", SCRIPT, "sh"]);
-        command.arg(folder.path()).arg(TOOLS).args(hosts.iter().map(|(name, place)| format!("{name},{place}")));
+        command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", script, "sh"]);
+        command.arg(folder.path()).args(arguments);
         let log = fs_err::File::create(folder.path().join("log")).expect("a file can be made").into_parts().0;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut holder = command.spawn().expect("`unshare` can be started");
@@ -70,7 +75,7 @@ impl SshHosts {
             folder.path().join("ready").exists().then_some(())
         });
         let network = Network::of(holder.id());
-        Self { folder, holder, network }
+        Self { folder, holder, network, repository: None }
     }
 
     /// Settings for `ssh -F`, with the names of the hosts.
@@ -94,6 +99,9 @@ impl SshHosts {
 
     /// Runs a script as root on a host, past everything that is tested.
     pub fn run(&self, host: &str, script: &str) -> String {
+        if self.are_used() {
+            return self.host(host).console(script).success().stdout;
+        }
         let inside = self.enter();
         let output = Command::new("ssh").arg("-F").arg(self.config()).args([host, script]).output();
         drop(inside);
@@ -108,31 +116,54 @@ impl Drop for SshHosts {
     fn drop(&mut self) {
         // The rest ends with the first process of its namespace.
         self.holder.kill().and_then(|()| self.holder.wait()).expect("a process of ours can be ended");
+        debian::remove_cgroups(self.folder.path());
     }
+}
+
+/// A folder with the keys, the password and the program that hosts get.
+fn new_folder(program: Option<&Path>) -> TempDir {
+    let folder = tempfile::Builder::new().prefix("muster-hosts-").tempdir().expect("there is a place for files");
+    for key in ["key", "host_key"] {
+        let mut command = Command::new("ssh-keygen");
+        command.args(["-qt", "ed25519", "-N", "", "-f"]).arg(folder.path().join(key));
+        assert!(command.status().expect("there is `ssh-keygen`").success());
+    }
+    fs_err::write(folder.path().join("password_hash"), PASSWORD_HASH).expect("a file can be written");
+    if let Some(program) = program {
+        std::os::unix::fs::symlink(program, folder.path().join("program")).expect("a link can be made");
+    }
+    folder
 }
 
 /// Names, with bridges and addresses.
 fn hosts(near: u8, behind: u8) -> Vec<(String, String)> {
-    let near = (1..=near).map(|number| (format!("a{number}"), format!("street,10.91.0.{}", 10 + number)));
     let behind = (1..=behind).map(|number| (format!("b{number}"), format!("yard,10.92.0.{}", 10 + number)));
     let gate = ("gate".to_owned(), "street,10.91.0.2,yard,10.92.0.1".to_owned());
-    [gate].into_iter().chain(near).chain(behind).collect()
+    [gate].into_iter().chain(near_hosts(near)).chain(behind).collect()
 }
 
-fn write_settings(folder: &Path, hosts: &[(String, String)]) {
+fn near_hosts(count: u8) -> Vec<(String, String)> {
+    (1..=count).map(|number| (format!("a{number}"), format!("street,10.91.0.{}", 10 + number))).collect()
+}
+
+fn first_address(place: &str) -> &str {
+    place.split(',').nth(1).expect("each has one")
+}
+
+fn write_settings(folder: &Path, hosts: &[(String, String)], user: &str) {
     let host_key = fs_err::read_to_string(folder.join("host_key.pub")).expect("it was just made");
     let (key, known_hosts) = (folder.join("key"), folder.join("known_hosts"));
     let mut config = String::new();
     let mut known = String::new();
     for (name, place) in hosts {
-        let address = place.split(',').nth(1).expect("each has one");
+        let address = first_address(place);
         let jump = if name.starts_with('b') { "  ProxyJump gate\n" } else { "" };
         let other_name = name.replace('a', "n");
         config.extend(["Host ", name, " ", &other_name, "\n  HostName ", address, "\n", jump]);
         known.extend([address, " ", &host_key]);
     }
     let all = format!(
-        "Host *\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n",
+        "Host *\n  User {user}\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n",
         key.display(),
         known_hosts.display()
     );

@@ -1,28 +1,34 @@
 //! A repository of small packages, with the release file, components and apt settings that the program reads.
 
+#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 
-pub(crate) struct Repository {
+pub struct Repository {
     folder: TempDir,
 }
 
 /// The content of a package besides its name.
 #[derive(Default)]
-pub(crate) struct Package<'a> {
-    pub(crate) version: &'a str,
+pub struct Package<'a> {
+    pub version: &'a str,
     /// Runs when the package is set up.
-    pub(crate) script: &'a str,
+    pub script: &'a str,
     /// Size of a file that cannot be compressed.
-    pub(crate) noise_bytes: usize,
+    pub noise_bytes: usize,
+    /// Absolute paths with their contents. Those below `/etc` are configuration files, and scripts are executable.
+    pub files: &'a [(&'a str, &'a str)],
 }
 
 impl Repository {
-    pub(crate) fn new() -> Self {
+    #[expect(clippy::new_without_default, reason = "it writes files")]
+    pub fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let text = format!("deb [trusted=yes] file:{} bookworm main\n", folder.path().display());
         fs_err::write(folder.path().join("sources.list"), text).unwrap();
@@ -37,8 +43,12 @@ impl Repository {
     }
 
     /// The value of `APT_CONFIG`.
-    pub(crate) fn configuration(&self) -> PathBuf {
+    pub fn configuration(&self) -> PathBuf {
         self.path("apt.conf")
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -46,7 +56,7 @@ impl Repository {
     }
 
     /// Adds a package, or a newer version of it.
-    pub(crate) fn add(&self, name: &str, package: &Package<'_>) {
+    pub fn add(&self, name: &str, package: &Package<'_>) {
         let tree = tempfile::tempdir().unwrap();
         let inside = |path: &str| tree.path().join(path);
         for folder in ["DEBIAN", "usr/lib/muster-tests"] {
@@ -64,6 +74,7 @@ impl Repository {
             fs_err::set_permissions(inside("DEBIAN/postinst"), std::fs::Permissions::from_mode(0o755)).unwrap();
         }
         fs_err::write(inside(&format!("usr/lib/muster-tests/{name}")), noise(package.noise_bytes)).unwrap();
+        write_files(tree.path(), package.files);
         let file = self.path(&format!("{name}_{version}_all.deb"));
         let built = Command::new("dpkg-deb")
             .args(["--root-owner-group", "-Znone", "--build"])
@@ -100,8 +111,28 @@ impl Repository {
             "Suite: bookworm\nCodename: bookworm\nComponents: main\nArchitectures: {architecture}\n\
              SHA256:\n {hash} {size} {list}\n"
         );
-        fs_err::write(self.path("dists/bookworm/Release"), release).unwrap();
+        let path = self.path("dists/bookworm/Release");
+        let former = path.metadata().and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH);
+        fs_err::write(&path, release).unwrap();
+        // apt takes a file from the same second for unchanged.
+        let modified = SystemTime::now().max(former + Duration::from_secs(1));
+        fs_err::File::open(path).unwrap().file().set_modified(modified).unwrap();
     }
+}
+
+fn write_files(tree: &Path, files: &[(&str, &str)]) {
+    let mut configuration = String::new();
+    for (path, content) in files {
+        let file = tree.join(path.trim_start_matches('/'));
+        fs_err::create_dir_all(file.parent().unwrap()).unwrap();
+        fs_err::write(&file, content).unwrap();
+        let mode = if content.starts_with("#!") { 0o755 } else { 0o644 };
+        fs_err::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
+        if path.starts_with("/etc/") {
+            writeln!(configuration, "{path}").unwrap();
+        }
+    }
+    fs_err::write(tree.join("DEBIAN/conffiles"), configuration).unwrap();
 }
 
 fn sha256(file: &Path) -> String {
