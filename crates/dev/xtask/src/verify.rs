@@ -43,7 +43,6 @@ pub(crate) fn lint() -> Result<()> {
 
 /// In CI no test may be skipped: otherwise some tests might run nowhere.
 pub(crate) fn run() -> Result<()> {
-    setup::ensure()?;
     lint()?;
     test::run_areas(Area::value_variants(), std::env::var("CI").is_ok_and(|value| value == "true"))
 }

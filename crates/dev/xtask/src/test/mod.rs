@@ -65,10 +65,29 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
 }
 
+/// The area `basic` runs first and by itself, before anything is installed for the others: so a full run proves that it needs
+/// nothing of theirs.
 pub(crate) fn run_areas(areas: &[Area], no_skips: bool) -> Result<()> {
+    let mut report = Report::default();
+    if areas.contains(&Area::Basic) {
+        setup::for_tests(&[Area::Basic])?;
+        let mut tests = runner("basic");
+        tests.args(["--workspace", "-E", &areas::filter(|rule| rule.area == Area::Basic)]);
+        tests.env("MUSTER_TEST_BASIC", "1");
+        record(tests, "basic", &mut report)?;
+    }
+
+    let others: Vec<Area> = areas.iter().copied().filter(|area| *area != Area::Basic).collect();
+    if !others.is_empty() {
+        run_together(&others, &mut report)?;
+    }
+    report.conclude(no_skips)
+}
+
+fn run_together(areas: &[Area], report: &mut Report) -> Result<()> {
     setup::for_tests(areas)?;
     let _limits = RaisedLimits::for_areas(areas)?;
-    let (mut report, has_root) = (Report::default(), has_root());
+    let has_root = has_root();
     if !has_root {
         let left_out = areas::filter(|rule| areas.contains(&rule.area) && rule.needs_root);
         let tests = list(&["--workspace", "-E", &left_out].map(OsString::from))?;
@@ -79,13 +98,12 @@ pub(crate) fn run_areas(areas: &[Area], no_skips: bool) -> Result<()> {
     for again in REPETITIONS.iter().filter(|again| areas.contains(&again.area) && (again.is_possible)()) {
         let mut tests = runner(again.profile);
         tests.arg("--workspace").envs([again.variable]);
-        record(tests, again.profile, &mut report)?;
+        record(tests, again.profile, report)?;
     }
     let mut tests = runner("default");
     let filter = areas::filter(|rule| areas.contains(&rule.area) && (has_root || !rule.needs_root));
-    tests.args(["--workspace", "-E", &filter]).envs((areas == [Area::Basic]).then_some(("MUSTER_TEST_BASIC", "1")));
-    record(tests, "default", &mut report)?;
-    report.conclude(no_skips)
+    tests.args(["--workspace", "-E", &filter]);
+    record(tests, "default", report)
 }
 
 fn run_chosen(arguments: &[OsString], no_skips: bool) -> Result<()> {

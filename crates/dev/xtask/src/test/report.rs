@@ -1,5 +1,7 @@
 //! Reads the results of nextest, and separates tests that could not run from those that failed.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, Result, ensure};
 
 use crate::out::say;
@@ -13,6 +15,8 @@ pub(super) struct Report {
     /// With their seconds.
     passed: Vec<(f64, String)>,
     failed: Vec<String>,
+    /// The sum of the times of each program's passed tests.
+    seconds_by_program: BTreeMap<String, f64>,
     /// With their reasons.
     not_run: Vec<String>,
 }
@@ -32,7 +36,9 @@ impl Report {
                     None => self.failed.push(name),
                 }
             } else if child("skipped").is_none() {
-                self.passed.push((attribute("time").parse()?, name));
+                let seconds = attribute("time").parse()?;
+                self.passed.push((seconds, name));
+                *self.seconds_by_program.entry(attribute("classname").to_owned()).or_default() += seconds;
             }
         }
         Ok(())
@@ -46,11 +52,24 @@ impl Report {
         self.failed.len() + self.not_run.len()
     }
 
+    /// The percentage of each program, the largest first.
+    fn shares(&self) -> Vec<(f64, &str)> {
+        let total: f64 = self.seconds_by_program.values().sum();
+        let programs = self.seconds_by_program.iter().filter(|(_, seconds)| **seconds > 0.0);
+        let mut shares: Vec<_> =
+            programs.map(|(program, seconds)| (100.0 * seconds / total, program.as_str())).collect();
+        shares.sort_by(|one, other| other.0.total_cmp(&one.0));
+        shares
+    }
+
     /// Prints the summary, and fails unless the run counts as a success.
     pub(super) fn conclude(&mut self, no_skips: bool) -> Result<()> {
         self.passed.sort_by(|one, other| other.0.total_cmp(&one.0));
         for (seconds, name) in self.passed.iter().take(SLOWEST_SHOWN).filter(|(seconds, _)| *seconds >= 1.0) {
             say(&format!("slowest: {seconds:5.1} s {name}"));
+        }
+        for (percent, program) in self.shares().iter().take(SLOWEST_SHOWN) {
+            say(&format!("share of the time: {percent:3.0} % {program}"));
         }
         for line in &self.not_run {
             say(&format!("not run: {line}"));
@@ -85,6 +104,15 @@ mod tests {
         assert_eq!(report.not_run, ["a c: no QEMU"]);
         assert!(report.conclude(false).is_ok());
         assert!(report.conclude(true).is_err());
+    }
+
+    #[test]
+    fn times_are_added_for_each_program() {
+        let cases =
+            "<testcase classname='a' time='2'/><testcase classname='b' time='3'/><testcase classname='b' time='3'/>";
+        let mut report = Report::default();
+        report.add(&format!("<testsuite>{cases}</testsuite>"), "").unwrap();
+        assert_eq!(report.shares(), [(75.0, "b"), (25.0, "a")]);
     }
 
     #[test]
