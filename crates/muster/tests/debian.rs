@@ -69,7 +69,7 @@ fn every_key_is_done(init: &str) {
         "app adm extra\n2000\napp:x:2000:2000:App:/home/app:/bin/bash\n"
     );
     assert_eq!(
-        seen("getent passwd svc | cut -d: -f6; test ! -e /nonexistent; getent group shared plain | cut -d: -f1,4"),
+        seen("getent passwd svc | cut -d: -f6; test ! -e /nonexistent && getent group shared plain | cut -d: -f1,4"),
         "/nonexistent\nshared:root\nplain:\n"
     );
     assert_eq!(

@@ -48,7 +48,7 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
 
     assert_eq!(apply(""), own);
     assert_eq!(condition(&sandbox), Value::Null);
-    sh("*", "! ip link show muster0; test ! -e /var/lib/muster/vpn");
+    sh("*", "! ip link show muster0 && test ! -e /var/lib/muster/vpn");
 }
 
 #[test]

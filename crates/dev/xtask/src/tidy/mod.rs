@@ -4,9 +4,11 @@ mod cycles;
 mod early_returns;
 mod links;
 mod manifests;
+mod shell_assertions;
+mod shell_syntax;
 mod sources;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
@@ -28,7 +30,11 @@ pub(crate) fn check() -> Result<()> {
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);
-    complaints.extend(links::complaints(&read("md")?));
+    let pages = read("md")?;
+    complaints.extend(links::complaints(&pages));
+    for files in [sources, pages, read("sh")?, read_if(|path| path.ends_with("recipe.yaml"))?] {
+        complaints.extend(shell_assertions::complaints(&files)?);
+    }
     if !complaints.is_empty() {
         bail!("{}", complaints.join("\n"));
     }
@@ -36,8 +42,11 @@ pub(crate) fn check() -> Result<()> {
 }
 
 fn read(extension: &str) -> Result<Vec<File>> {
-    let wanted =
-        workspace::files()?.into_iter().filter(|path| path.extension().is_some_and(|found| found == extension));
+    read_if(|path| path.extension().is_some_and(|found| found == extension))
+}
+
+fn read_if(is_wanted: impl Fn(&Path) -> bool) -> Result<Vec<File>> {
+    let wanted = workspace::files()?.into_iter().filter(|path| is_wanted(path));
     wanted.map(|path| Ok(File { text: fs_err::read_to_string(workspace::root().join(&path))?, path })).collect()
 }
 
