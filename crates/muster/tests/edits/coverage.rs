@@ -48,6 +48,7 @@ fn every_value_gives_a_valid_file() {
     let sandbox = lab::project();
     sandbox.write("ssh_config", "");
     sandbox.write("key", "");
+    sandbox.write("key.pub", "ssh-ed25519 AAAA owner");
     let mut refused = Vec::new();
     for file in all_files() {
         lab::write_file(&sandbox, &file);

@@ -16,6 +16,16 @@ pub(crate) fn random(seed: u64) -> Sequence {
         5..9 => Machines::Hosts,
         _ => Machines::Systemd,
     };
+    let sequence = random_on(machines, dice);
+    if seed.is_multiple_of(2) { with_edition(sequence) } else { sequence }
+}
+
+/// Always with the edition: what real software adds shows in reverts and removals.
+pub(crate) fn random_on_used_hosts(seed: u64) -> Sequence {
+    with_edition(random_on(Machines::Used, Dice::new(seed)))
+}
+
+fn random_on(machines: Machines, dice: Dice) -> Sequence {
     let supported = FEATURES.values().filter(|feature| feature.machines.contains(&machines));
     let weighted: Vec<&Feature> = supported.flat_map(|feature| std::iter::repeat_n(feature, feature.weight)).collect();
     let features: Vec<&Feature> = (0..FEATURES_MAX).map(|_| dice.pick(&weighted)).collect();
@@ -35,8 +45,7 @@ pub(crate) fn random(seed: u64) -> Sequence {
     if generator.dice.once_in(6) {
         generator.add(Action::Expire.into());
     }
-    let sequence = Sequence { machines, controller, steps: generator.steps };
-    if seed.is_multiple_of(2) { with_edition(sequence) } else { sequence }
+    Sequence { machines, controller, steps: generator.steps }
 }
 
 pub(crate) fn with_edition(mut sequence: Sequence) -> Sequence {
@@ -89,7 +98,9 @@ impl Generator {
     }
 
     fn add_steps(&mut self) {
-        let mistake = self.dice.pick(&[Mistake::Command, Mistake::Command, Mistake::Boot, Mistake::Check]);
+        let mut mistakes = vec![Mistake::Command, Mistake::Command, Mistake::Boot, Mistake::Check];
+        mistakes.extend(Mistake::of_parts(self.parts.iter().copied()).flat_map(|mistake| [mistake; 3]));
+        let mistake = self.dice.pick(&mistakes);
         match self.dice.roll(20) {
             0..4 => self.add_edit(None),
             4..7 => {

@@ -9,8 +9,10 @@ use serde::Deserialize;
 
 use crate::laws::Violation;
 
-pub(crate) static KNOWN: LazyLock<Vec<Entry>> =
-    LazyLock::new(|| crate::read_toml::<List>("known-failures.toml").failure);
+pub(crate) static KNOWN: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+    let files = ["known-failures.toml", "known-recipe-failures.toml"];
+    files.into_iter().flat_map(|file| crate::read_toml::<List>(file).failure).collect()
+});
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,9 +1,10 @@
 //! Provides the machines, the state folder and the controller of one cluster, and runs the program on them.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Inside, Network, Output, PATIENCE, Running, Sandbox, SshHosts, wait_for};
+use muster_testkit::{Inside, Network, Output, PATIENCE, Package, Running, Sandbox, SshHosts, wait_for};
 use nix::sys::signal::Signal;
 use regex::Regex;
 
@@ -21,7 +22,7 @@ pub(crate) struct Lab {
     controller: Option<Running>,
     pub(crate) sandbox: Sandbox,
     _inside: Option<Inside>,
-    hosts: Option<SshHosts>,
+    pub(crate) hosts: Option<SshHosts>,
     machines: Machines,
     probes: Vec<&'static Probe>,
     /// The arguments that the current file needs.
@@ -35,10 +36,14 @@ impl Lab {
         muster_testkit::require_networks();
         muster_testkit::require_nodes();
         let program = crate::program();
-        let hosts = (sequence.machines == Machines::Hosts).then(|| SshHosts::with_program(3, &program));
+        let hosts = match sequence.machines {
+            Machines::Hosts => Some(SshHosts::with_program(3, &program)),
+            Machines::Used => Some(used_hosts(&program)),
+            Machines::Sandbox | Machines::Systemd => None,
+        };
         let inside = match sequence.machines {
             Machines::Sandbox => Some(Network::new().enter()),
-            Machines::Hosts => hosts.as_ref().map(SshHosts::enter),
+            Machines::Hosts | Machines::Used => hosts.as_ref().map(SshHosts::enter),
             Machines::Systemd => None,
         };
 
@@ -46,6 +51,7 @@ impl Lab {
         if let Some(hosts) = &hosts {
             fs_err::copy(hosts.config(), sandbox.work().join("ssh_config")).unwrap();
             fs_err::copy(hosts.key(), sandbox.work().join("key")).unwrap();
+            fs_err::copy(hosts.key().with_extension("pub"), sandbox.work().join("key.pub")).unwrap();
         }
 
         let edits = sequence.steps.iter().flat_map(|step| &step.edits);
@@ -98,6 +104,15 @@ impl Lab {
 
     pub(crate) fn rollback(&self, version: u64) -> Output {
         self.muster(&format!("rollback {version} --yes --allow-destroy=9 --jsonl"))
+    }
+
+    pub(crate) fn reboot(&self, node: &str) -> Output {
+        let output = self.muster(&format!("node reboot {node} --yes"));
+        // The node can be ready before the host's own services are.
+        if self.machines == Machines::Used {
+            self.hosts.as_ref().unwrap().host(&node.replace('-', "")).wait_booted();
+        }
+        output
     }
 
     /// Kills `up` after some events of nodes, together with the controller that carries it out.
@@ -163,8 +178,9 @@ impl Lab {
     /// Reads the machines, and begins again if a file or process vanishes meanwhile.
     pub(crate) fn snapshot(&self) -> Snapshot {
         let start = std::time::Instant::now();
+        let ssh_config = self.hosts.as_ref().filter(|_| self.machines == Machines::Used).map(SshHosts::config);
         let mut snapshot = wait_for("machines that can be read", Duration::from_mins(2), || {
-            let result = Snapshot::of(&self.machines());
+            let result = Snapshot::of(&self.machines(), ssh_config.as_deref());
             (result.is_ok() || start.elapsed() > Duration::from_mins(1)).then(|| result.unwrap())
         });
         if self.machines == Machines::Sandbox {
@@ -210,6 +226,17 @@ impl Lab {
     }
 }
 
+/// Two hosts whose repository has the packages of the feature `versions`.
+fn used_hosts(program: &Path) -> SshHosts {
+    let hosts = SshHosts::used(2, program);
+    for (version, exit_code) in [("1", 0), ("2", 0), ("3", 1)] {
+        let script = format!("#!/bin/sh\necho {version}\nexit {exit_code}\n");
+        let files = [("/usr/bin/model-tool", script.as_str())];
+        hosts.repository().add("model-tool", &Package { version, files: &files, ..Package::default() });
+    }
+    hosts
+}
+
 /// A sandbox whose working folder has the recipes and other files to which features refer.
 pub(crate) fn project() -> Sandbox {
     let sandbox = Sandbox::new(crate::program()).with_images().with_variable("MODEL_SECRET", "from-a-variable".into());
@@ -222,5 +249,7 @@ pub(crate) fn project() -> Sandbox {
 /// Writes `cluster.yaml`, with the values of the placeholders that features may use.
 pub(crate) fn write_file(sandbox: &Sandbox, file: &serde_json::Value) {
     let text = format!("{file:#}").replace("$PROJECT", sandbox.work().to_str().unwrap());
-    sandbox.write("cluster.yaml", &text);
+    // Only clusters of hosts have a key.
+    let key = fs_err::read_to_string(sandbox.work().join("key.pub")).unwrap_or_default();
+    sandbox.write("cluster.yaml", &text.replace("$PUBLIC_KEY", key.trim()));
 }

@@ -176,6 +176,7 @@ pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<D
             }
             ["user" | "group", name] => words.contains(name) && is_created(difference.fact.clone()),
             ["member", user, group] => is_created(format!("user {user}")) && is_created(format!("group {group}")),
+            ["answer", "of", package @ "model-tool", _] => words.contains(package),
             ["mount", path] => words.contains(path),
             _ => false,
         }

@@ -48,6 +48,10 @@ pub(crate) struct Part {
     at: String,
     /// Its alternative forms.
     pub(crate) values: Vec<Value>,
+    /// A form that is valid for Muster, and that the software on the node fails with.
+    pub(crate) broken: Option<Value>,
+    /// What enters and leaves the file together with it, such as its reload. The keys are like `at`.
+    with: BTreeMap<String, Value>,
     /// Keys that it may have in addition, each with its alternative values.
     pub(crate) options: BTreeMap<String, Vec<Value>>,
     /// Other parts without which the file would be invalid. They are added in their first form.
@@ -164,15 +168,22 @@ impl Settings {
     /// The cluster file. Parts are added in the order of their names, and a later one overrides an earlier one.
     pub(crate) fn render(&self, machines: Machines, mistake: Option<Mistake>) -> Value {
         let mut file = json!({ "cluster": "edit", "groups": { "a": {} } });
-        for name in self.part_names() {
+        let mut forms: BTreeMap<&str, Value> =
+            self.part_names().map(|name| (name, values_of(name)[self.value(name) - 1].clone())).collect();
+        if let Some(Mistake::Broken(name)) = mistake {
+            forms.insert(name, part_of(name).broken.clone().unwrap());
+        }
+        for (name, mut value) in forms {
             let part = part_of(name);
-            let mut value = part.values[self.value(name) - 1].clone();
             for (option, values) in &part.options {
                 if let Some(chosen) = self.0.get(&format!("{name}.{option}")) {
                     merge(&mut value[option], values[chosen - 1].clone());
                 }
             }
             insert(&mut file, &part.at, value);
+            for (at, value) in &part.with {
+                insert(&mut file, at, value.clone());
+            }
         }
 
         match mistake {
@@ -181,7 +192,7 @@ impl Settings {
             Some(Mistake::Check) => {
                 insert(&mut file, "groups a health", json!({ "command": "false", "timeout": "2s" }));
             }
-            None => {}
+            Some(Mistake::Broken(_)) | None => {}
         }
 
         let mut complete = machine_keys(machines, file["groups"].get("b").is_some());
@@ -198,6 +209,11 @@ fn machine_keys(machines: Machines, has_second_group: bool) -> Value {
         Machines::Hosts => {
             json!({ "ssh": { "config": "$PROJECT/ssh_config" }, "groups": { "a": { "hosts": ["a1", "a2"] } } })
         }
+        Machines::Used => json!({
+            "secrets": { "sudo": { "command": "echo open sesame" } },
+            "ssh": { "config": "$PROJECT/ssh_config", "sudo_password": "sudo" },
+            "groups": { "a": { "hosts": ["a1", "a2"] } },
+        }),
     };
     if machines == Machines::Hosts && has_second_group {
         keys["groups"]["b"] = json!({ "hosts": ["a3"] });

@@ -1,6 +1,6 @@
 //! Runs random sequences: those of fixed seeds in every test run, and those of new seeds in a soak.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use muster_testkit::figure;
 
@@ -11,6 +11,10 @@ use crate::sequence::Sequence;
 
 /// Their sequences are short, and have no kills, whose effect depends on timing. Choose again when features change.
 const FIXED_SEEDS: [u64; 3] = [1001, 1003, 1013];
+/// A part of the soak passes by this number, however long that takes on a busy machine.
+const SEQUENCES_OF_PART: u64 = 25;
+/// These take several times as long.
+const SEQUENCES_ON_USED_HOSTS: u64 = 12;
 
 /// `MUSTER_EDITS` replaces the seeds by sequences, one in each line.
 #[test]
@@ -23,17 +27,32 @@ fn fixed_seeds_break_no_law_in_a_new_way() {
     assert_all_known(&run_all(|number| sequences.get(number).cloned()));
 }
 
+macro_rules! parts {
+    ($($name:ident: $number:literal)*) => {
+        $(#[test]
+        #[ignore = "soak edits"]
+        fn $name() {
+            try_new_seeds($number, SEQUENCES_OF_PART, generate::random);
+        })*
+    };
+}
+
+parts! { part_1: 1 part_2: 2 part_3: 3 part_4: 4 part_5: 5 part_6: 6 part_7: 7 part_8: 8 }
+
 #[test]
 #[ignore = "soak edits"]
-fn new_seeds_break_no_law_in_a_new_way() {
-    let first_seed = number_in("MUSTER_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs());
-    let minutes = number_in("MUSTER_EDITS_MINUTES").unwrap_or(10);
-    figure("first_seed", first_seed);
-    figure("minutes", minutes);
+fn used_hosts() {
+    try_new_seeds(0, SEQUENCES_ON_USED_HOSTS, generate::random_on_used_hosts);
+}
 
-    let end = Instant::now() + Duration::from_mins(minutes);
-    let outcomes = run_all(|number| (Instant::now() < end).then(|| generate::random(first_seed + number as u64)));
-    assert!(!outcomes.is_empty(), "no sequence has run");
+fn try_new_seeds(part: u64, count: u64, generate: fn(u64) -> Sequence) {
+    // No two parts share a seed, whenever they start.
+    let new_seed = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000 + part * SEQUENCES_OF_PART;
+    let first_seed = number_in("MUSTER_SEED").unwrap_or(new_seed);
+    figure("first_seed", first_seed);
+
+    let sequences: Vec<Sequence> = (first_seed..first_seed + count).map(generate).collect();
+    let outcomes = run_all(|number| sequences.get(number).cloned());
 
     let mut found = 0;
     for entry in KNOWN.iter().filter(|entry| entry.sequence.is_some()) {

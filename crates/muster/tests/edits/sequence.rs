@@ -24,6 +24,8 @@ pub(crate) enum Machines {
     Systemd,
     /// Existing hosts with sshd.
     Hosts,
+    /// Existing hosts with systemd, nginx and PostgreSQL, whose `sudo` needs a password.
+    Used,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,8 +62,7 @@ pub(crate) enum Fault {
     Off,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// A `bootcmd` fails, before all other steps.
     Boot,
@@ -69,6 +70,8 @@ pub(crate) enum Mistake {
     Command,
     /// A health check fails, after all steps.
     Check,
+    /// This part has its `broken` form, which real software fails with.
+    Broken(&'static str),
 }
 
 /// Gives a setting one of its values, counted from 1. The value 0 removes it.
@@ -93,6 +96,35 @@ impl Sequence {
     }
 }
 
+impl Machines {
+    /// Whether they exist before and after the cluster.
+    pub(crate) fn are_hosts(self) -> bool {
+        matches!(self, Self::Hosts | Self::Used)
+    }
+}
+
+impl Mistake {
+    fn parse(word: &str) -> Self {
+        let parts = model::FEATURES.values().flat_map(|feature| feature.parts.keys());
+        let mut all = Self::of_parts(parts.map(String::as_str)).chain([Self::Boot, Self::Command, Self::Check]);
+        all.find(|mistake| mistake.word() == word).unwrap_or_else(|| panic!("there is no step `fail:{word}`"))
+    }
+
+    /// One for each of these parts that has a broken form.
+    pub(crate) fn of_parts(parts: impl Iterator<Item = &'static str>) -> impl Iterator<Item = Self> {
+        parts.filter(|part| model::part_of(part).broken.is_some()).map(Self::Broken)
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Boot => "boot",
+            Self::Command => "command",
+            Self::Check => "check",
+            Self::Broken(part) => part,
+        }
+    }
+}
+
 impl Step {
     pub(crate) fn up(edits: Vec<Edit>) -> Self {
         Self { action: Action::Up(None), edits }
@@ -103,7 +135,7 @@ impl Step {
         let word = words.next().expect("a step is not empty");
         let action = match word.split_once(':').unwrap_or((word, "")) {
             ("up", "") => Action::Up(None),
-            ("fail", mistake) => Action::Up(Some(Fault::Mistake(from_word(mistake)))),
+            ("fail", mistake) => Action::Up(Some(Fault::Mistake(Mistake::parse(mistake)))),
             ("kill", events) => Action::Up(Some(Fault::Kill(events.parse().expect("a number follows `kill:`")))),
             ("off", "") => Action::Up(Some(Fault::Off)),
             ("back", "") => Action::Back,
@@ -169,7 +201,7 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Up(None) => f.write_str("up"),
-            Self::Up(Some(Fault::Mistake(mistake))) => f.write_str("fail:").and_then(|()| mistake.serialize(f)),
+            Self::Up(Some(Fault::Mistake(mistake))) => write!(f, "fail:{}", mistake.word()),
             Self::Up(Some(Fault::Kill(events))) => write!(f, "kill:{events}"),
             Self::Up(Some(Fault::Off)) => f.write_str("off"),
             Self::Back => f.write_str("back"),
@@ -186,7 +218,8 @@ impl fmt::Display for Action {
 #[test]
 fn the_text_of_a_sequence_replays_it() {
     for seed in 0..200 {
-        let sequence = crate::generate::random(seed);
-        assert_eq!(Sequence::parse(&sequence.to_string()), sequence);
+        for sequence in [crate::generate::random(seed), crate::generate::random_on_used_hosts(seed)] {
+            assert_eq!(Sequence::parse(&sequence.to_string()), sequence);
+        }
     }
 }

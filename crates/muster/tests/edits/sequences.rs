@@ -6,11 +6,6 @@ use crate::model::FEATURES;
 use crate::search::{assert_all_known, run_all};
 use crate::sequence::Sequence;
 
-#[test]
-fn quick_known_failures_still_fail() {
-    assert_still_failing(|entry| !entry.slow);
-}
-
 /// Sequences of failures that have been repaired.
 const REPAIRED: &[&str] = &[
     "sandbox: up store=1 team=2; up store=0 team=0",
@@ -31,8 +26,8 @@ const REPAIRED: &[&str] = &[
 ];
 
 #[test]
-fn repaired_failures_do_not_return() {
-    assert_all_known(&run_all(|number| REPAIRED.get(number).copied().map(Sequence::parse)));
+fn repaired_failures_stay_away_and_known_ones_show() {
+    replay(REPAIRED, |entry| !entry.slow);
 }
 
 /// Sequences that edit what only a new account, file or folder would get in full, and that repair changes by hand.
@@ -78,7 +73,7 @@ fn lasting_effects_are_undone_or_listed() {
 
 #[test]
 #[ignore = "soak recipe-edits"]
-fn repairs_of_services_certificates_and_absent_hosts_last() {
+fn slow_repaired_failures_stay_away_and_known_ones_show() {
     let sequences = [
         "hosts+controller: up bob=1; off bob=2",
         "hosts: up app.balancer=1 app.secrets=1; up app.balancer=0 token=2; up app=0",
@@ -88,13 +83,7 @@ fn repairs_of_services_certificates_and_absent_hosts_last() {
         "hosts: up certificate=1 trusted-certificate=1; up certificate=0 trusted-certificate=0",
         "hosts: up; backup; up second-group=1; restore; up",
     ];
-    assert_all_known(&run_all(|number| sequences.get(number).copied().map(Sequence::parse)));
-}
-
-#[test]
-#[ignore = "soak recipe-edits"]
-fn slow_known_failures_still_fail() {
-    assert_still_failing(|entry| entry.slow);
+    replay(&sequences, |entry| entry.slow);
 }
 
 /// In one test, all features would take too long, and a failure would repeat all of them.
@@ -130,13 +119,14 @@ fn set_change_and_remove_every_setting(letters: &impl std::ops::RangeBounds<char
     assert_all_known(&run_all(|number| sequences.get(number).cloned()));
 }
 
-/// Entries may share a sequence, which then runs once.
-fn assert_still_failing(is_chosen: fn(&Entry) -> bool) {
+/// Runs the sequences of repaired failures, and those of the chosen known ones. A sequence that entries share runs once.
+fn replay(repaired: &[&str], is_chosen: fn(&Entry) -> bool) {
     let entries: Vec<&Entry> = KNOWN.iter().filter(|entry| entry.sequence.is_some() && is_chosen(entry)).collect();
     let sequence_of = |entry: &Entry| Sequence::parse(entry.sequence.as_ref().unwrap());
     let mut sequences: Vec<Sequence> = entries.iter().map(|entry| sequence_of(entry)).collect();
     sequences.sort_by_key(Sequence::to_string);
     sequences.dedup();
+    sequences.extend(repaired.iter().copied().map(Sequence::parse));
 
     let outcomes = run_all(|number| sequences.get(number).cloned());
     assert_all_known(&outcomes);
@@ -144,6 +134,6 @@ fn assert_still_failing(is_chosen: fn(&Entry) -> bool) {
     let fails = |entry: &Entry| {
         outcomes.iter().any(|outcome| outcome.sequence == sequence_of(entry) && entry.is_among(&outcome.violations))
     };
-    let repaired: Vec<&String> = entries.iter().filter(|entry| !fails(entry)).map(|entry| &entry.name).collect();
-    assert!(repaired.is_empty(), "these no longer fail; remove them from known-failures.toml: {repaired:?}");
+    let vanished: Vec<&String> = entries.iter().filter(|entry| !fails(entry)).map(|entry| &entry.name).collect();
+    assert!(vanished.is_empty(), "these no longer fail; remove them from known-failures.toml: {vanished:?}");
 }

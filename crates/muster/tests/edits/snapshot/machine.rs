@@ -27,13 +27,13 @@ impl Machine {
         // A link is much cheaper to read than the status of a process.
         let own = fs_err::read_link("/proc/self/ns/pid").unwrap();
         let is_inside = |pid: &i32| fs_err::read_link(format!("/proc/{pid}/ns/pid")).is_ok_and(|other| other != own);
-        let mut machines: Vec<Self> = process_ids().filter(is_inside).filter_map(Self::with_first_process).collect();
-        machines.retain(|machine| machine.upper.starts_with(folder));
+        let mut machines: Vec<Self> =
+            process_ids().filter(is_inside).filter_map(|pid| Self::with_first_process(pid, folder)).collect();
         machines.sort_by(|one, other| one.node.cmp(&other.node));
         machines
     }
 
-    fn with_first_process(pid: i32) -> Option<Self> {
+    fn with_first_process(pid: i32, folder: &Path) -> Option<Self> {
         let status = fs_err::read_to_string(format!("/proc/{pid}/status")).ok()?;
         if !status_field(&status, "NSpid:")?.ends_with("\t1") {
             return None;
@@ -47,10 +47,12 @@ impl Machine {
         let mounts = fs_err::read_to_string(format!("/proc/{pid}/mounts")).ok()?;
         let root = mounts.lines().find_map(|line| line.strip_prefix("overlay / overlay "))?;
         let option = |name: &str| root.split([',', ' ']).find_map(|option| option.strip_prefix(name));
-        let upper = PathBuf::from(option("upperdir=")?);
-        // Only the parent's mount namespace may have the lower layers.
+        let upper = option("upperdir=").filter(|upper| Path::new(upper).starts_with(folder))?;
+        // Only the parent's mount namespace may have the layers.
         let parent = status_field(&status, "PPid:")?;
-        let lower = option("lowerdir=")?.split(':').map(|layer| format!("/proc/{parent}/root{layer}").into()).collect();
+        let of_parent = |layer: &str| PathBuf::from(format!("/proc/{parent}/root{layer}"));
+        let upper = of_parent(upper);
+        let lower = option("lowerdir=")?.split(':').map(of_parent).collect();
 
         let node = match upper.parent()?.file_name()?.to_str()? {
             "a1" => "a-1",

@@ -4,8 +4,10 @@ mod accounts;
 mod files;
 mod kernel;
 mod machine;
+mod software;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::LazyLock;
 use std::{fmt, io};
 
@@ -55,8 +57,8 @@ impl Facts {
 }
 
 impl Snapshot {
-    /// Fails if something vanishes while it is read.
-    pub(crate) fn of(machines: &[Machine]) -> io::Result<Self> {
+    /// Fails if something vanishes while it is read. With the settings of `ssh` for used hosts, it also asks their software.
+    pub(crate) fn of(machines: &[Machine], ssh_config: Option<&Path>) -> io::Result<Self> {
         let mut snapshot = Self::default();
         let mut address_names = BTreeMap::new();
         let mut cluster = Facts::default();
@@ -66,6 +68,9 @@ impl Snapshot {
             let names = accounts::read(machine, &mut facts)?;
             files::read(machine, &names, &mut facts)?;
             kernel::read(machine, &names, &mut facts)?;
+            if let Some(ssh_config) = ssh_config {
+                software::read(machine, ssh_config, &mut facts)?;
+            }
             address_names.extend(kernel::read_interfaces(machine, &mut facts)?);
             serving.extend(facts.0.contains_key("port tcp 7100").then_some(machine.node.as_str()));
 
@@ -175,7 +180,7 @@ fn compare(found: Option<&Fields>, expected: Option<&Fields>) -> Vec<DifferenceK
 impl Difference {
     /// Whether the fact lets somebody log in, or gives them rights.
     pub(crate) fn is_access(&self) -> bool {
-        ["key ", "password ", "sudo ", "member "].iter().any(|kind| self.fact.starts_with(kind))
+        ["key ", "password ", "sudo ", "member ", "admitted "].iter().any(|kind| self.fact.starts_with(kind))
     }
 
     pub(crate) fn details(&self) -> String {

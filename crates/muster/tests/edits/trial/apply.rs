@@ -11,7 +11,7 @@ use super::{
 };
 use crate::laws::{self, Law, items};
 use crate::model::{self, Settings};
-use crate::sequence::{Action, Fault, Machines};
+use crate::sequence::{Action, Fault, Machines, Mistake};
 use crate::snapshot::{Difference, DifferenceKind, Snapshot};
 
 impl Trial<'_> {
@@ -30,7 +30,8 @@ impl Trial<'_> {
         let is_host_off = fault == Some(Fault::Off) && self.switch_off();
         let (plan, output) = self.plan_and_run(version, fault);
         self.note_given_up_files(&output);
-        let after = if output.code == 0 { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
+        let has_effects = output.code == 0 && !matches!(mistake, Some(Mistake::Broken(_)));
+        let after = if has_effects { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
         if is_host_off {
             self.switch_on();
         }
@@ -76,7 +77,8 @@ impl Trial<'_> {
             self.check_result();
         } else if mistake.is_some() && !(is_spared && output.code == 0) {
             self.check_bad_edit(&output);
-            if has_worked && output.code != 0 && self.settings.rolls_out() {
+            let must_be_reverted = output.code != 0 || matches!(mistake, Some(Mistake::Broken(_)));
+            if has_worked && must_be_reverted && self.settings.rolls_out() {
                 self.check_rollout(&plan, &output, &before);
             }
         } else if output.code != 0 && !is_host_off && !output.stderr.contains("the plan ends access") {
@@ -122,17 +124,20 @@ impl Trial<'_> {
     /// Returns whether the node stays off during the run: `up` starts a sandbox node, but cannot start a host.
     fn switch_off(&self) -> bool {
         let Some(machine) = self.lab.machine(SECOND) else { return false };
-        let is_host = self.sequence.machines == Machines::Hosts;
-        if is_host {
-            machine.set_link("down");
-        } else {
-            machine.cut_power();
+        match self.sequence.machines {
+            Machines::Sandbox | Machines::Systemd => machine.cut_power(),
+            Machines::Hosts => machine.set_link("down"),
+            Machines::Used => self.lab.hosts.as_ref().unwrap().host("a2").cut_power(),
         }
-        is_host
+        self.sequence.machines.are_hosts()
     }
 
     fn switch_on(&self) {
-        self.lab.machine(SECOND).unwrap().set_link("up");
+        if self.sequence.machines == Machines::Used {
+            self.lab.hosts.as_ref().unwrap().host("a2").power_on();
+        } else {
+            self.lab.machine(SECOND).unwrap().set_link("up");
+        }
         let answers = || std::net::TcpStream::connect("10.91.0.12:22").is_ok();
         wait_for("the host's return", PATIENCE, || pause_unless(answers()).then_some(()));
     }

@@ -112,7 +112,7 @@ impl Trial<'_> {
             Action::Up(fault) => self.apply(self.settings.edited(&step.edits), *fault),
             Action::Back | Action::Rollback => self.apply(self.former.clone(), None),
             Action::Hand(script) => self.change_by_hand(script),
-            Action::Reboot => self.expect_no_change(|lab| lab.muster(&format!("node reboot {FIRST} --yes"))),
+            Action::Reboot => self.expect_no_change(|lab| lab.reboot(FIRST)),
             Action::Backup => self.lab.backup(),
             Action::Restore => {
                 self.expect_no_change(Lab::restore);
@@ -302,7 +302,7 @@ impl Trial<'_> {
         words.extend(rest.first().map(|step| format!("during:{}", step.action)));
 
         words.extend((self.settings.value("edition") == 0).then(|| "no-edition".to_owned()));
-        words.extend(self.has_failed_run.then(|| "previous:failed".to_owned()));
+        words.insert(if self.has_failed_run { "previous:failed" } else { "previous:succeeded" }.to_owned());
         words.extend(self.planned.iter().map(|verb| format!("planned:{verb}")));
 
         let settings: BTreeSet<&String> = self.history.iter().flat_map(|file| file.0.keys()).collect();
@@ -346,7 +346,7 @@ fn path_of(difference: &Difference) -> Option<&Path> {
 
 /// Whether the fact is one of the running system, which a reboot builds anew.
 fn is_transient(difference: &Difference) -> bool {
-    ["mount ", "process ", "port ", "unit ", "hostname"].iter().any(|kind| difference.fact.starts_with(kind))
+    ["mount ", "process ", "port ", "unit ", "hostname", "answer "].iter().any(|kind| difference.fact.starts_with(kind))
 }
 
 /// Whether the fact may change after the command that causes it has ended.

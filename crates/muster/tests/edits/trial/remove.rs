@@ -6,7 +6,6 @@ use muster_testkit::{PATIENCE, wait_for};
 
 use super::{Trial, last_lines, pause_unless};
 use crate::laws::{self, Law, items};
-use crate::sequence::Machines;
 use crate::snapshot::Snapshot;
 
 impl Trial<'_> {
@@ -18,7 +17,7 @@ impl Trial<'_> {
         if logs.into_iter().any(|log| !read_to_string(log).unwrap().contains("stopped")) {
             self.report(Law::Down, "a service is killed without a stop", String::new());
         }
-        if self.sequence.machines == Machines::Hosts {
+        if self.sequence.machines.are_hosts() {
             self.check_data();
         }
         self.expect_none(Law::Down, |lab| laws::unlisted(&report, first, &lab.snapshot()));
