@@ -59,6 +59,8 @@ async fn adding_one_node_costs_the_same_for_one_and_for_many() {
 #[tokio::test]
 async fn writes_of_many_nodes_share_transactions() {
     let world = World::new();
+    // The agents run on the engine's thread. If they answered at once, their work would separate the writes.
+    world.agents.set_apply_time(std::time::Duration::from_millis(1));
     let before = world.store.transactions();
     world.up(&web(100)).await;
     let transactions = world.store.transactions() - before;

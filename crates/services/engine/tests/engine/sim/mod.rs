@@ -1,5 +1,8 @@
 //! Simulates, in virtual time, processes that are killed, frozen or concurrent, with providers that give wrong answers.
 
+mod links;
+mod ordering;
+mod rollouts;
 mod story;
 mod wire;
 mod world;
@@ -48,7 +51,11 @@ async fn illnesses(seed: u64) -> Tally {
 
 #[expect(clippy::print_stdout, reason = "a test that fails shows the seed that replays it")]
 fn emit(seed: u64, test: &str) {
-    println!("MUSTER_SEED={seed} cargo test -p muster-engine --test engine {test}");
+    println!("{}", replay_command(seed, test));
+}
+
+fn replay_command(seed: u64, test: &str) -> String {
+    format!("MUSTER_SEED={seed} cargo test -p muster-engine --test engine {test}")
 }
 
 /// The one seed that is asked for, or the first `many`, with those that have failed before.
@@ -67,7 +74,7 @@ fn crashes_and_wrong_answers_leave_a_correct_cluster() {
     let seeds = seeds(count(300, 4000), &CRASHES_FAILED_ONCE);
     let mut tally = Tally::default();
     for seed in &seeds {
-        emit(*seed, "crashes_and_lies");
+        emit(*seed, "crashes_and_wrong_answers");
         tally.add(simulate(crashes(*seed)));
     }
     figure("crashes-seeds", seeds.len());

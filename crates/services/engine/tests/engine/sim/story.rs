@@ -13,15 +13,12 @@ use muster_store::{NodeRecord, Store as _};
 use muster_testkit::figure;
 use muster_types::{ClientToken, GroupName, MachineId, NodeName, Phase};
 
-use super::world::{LAG_MAX, SimProcess, SimWorld};
+use super::world::{End, LAG_MAX, SimProcess, SimWorld};
 use crate::support::{TestDesiredState, TestGroup, Trouble, Wants, name};
 use muster_cloud_sim::life::ProcessFault;
 
 /// Calls of a process after which nothing happens to it any more; most runs make about as many.
 const CALLS_MAX: usize = 45;
-
-/// Far longer than any run may take, in the time of the story.
-const RUN_MAX: Duration = Duration::from_hours(12);
 
 /// Runs after which everything has to be as asked, once nothing goes wrong any more.
 const RUNS_MAX: usize = 6;
@@ -47,16 +44,6 @@ pub(crate) enum Step {
     /// One node is taken out of work, or back, stopped, or rebooted, and then comes another `up`.
     Operate(NodeOperation, u32),
     Down,
-}
-
-/// How a process ended.
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a story has one at a time")]
-pub(crate) enum End {
-    Died,
-    /// Another process holds the lease.
-    Locked,
-    Ended(Result<Outcome, EngineError>),
 }
 
 pub(crate) struct Story {
@@ -200,24 +187,7 @@ impl Story {
 
     pub(crate) async fn live(&self, step: Step, process: &SimProcess) -> End {
         let life = &process.life;
-        let end = tokio::select! {
-            biased;
-            () = life.died() => End::Died,
-            () = tokio::time::sleep(RUN_MAX) => panic!("seed {}: {step:?} waits for ever", self.seed),
-            result = Box::pin(life.run(self.work(step, process))) => match result {
-                Err(EngineError::Locked { .. }) => End::Locked,
-                result => End::Ended(result),
-            },
-        };
-        self.world.exchange.disk.process_ended(life.pid);
-        let last = life.calls().last().copied().unwrap_or_default();
-        let words = match &end {
-            End::Died => format!("died at {last}"),
-            End::Locked => "locked".to_owned(),
-            End::Ended(Ok(outcome)) => format!("{:?}", outcome.exit),
-            End::Ended(Err(error)) => muster_stdx::chain(error),
-        };
-        self.world.exchange.note(&format!("{}: {words}", life.pid));
+        let end = self.world.live(life, Box::pin(self.work(step, process))).await;
         let mut tally = self.tally.borrow_mut();
         tally.runs += u64::from(!matches!(end, End::Locked));
         tally.deaths += u64::from(matches!(end, End::Died));

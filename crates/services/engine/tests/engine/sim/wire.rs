@@ -1,26 +1,25 @@
-//! Simulates the connections to provider and nodes: a request that was sent arrives even if its sender has died.
+//! Simulates the connections to the provider: a request that was sent arrives even if its sender has died.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
-use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, NODE_TAG, RunEvent};
+use muster_engine::NODE_TAG;
 use muster_provider::fake::{FakeCloud, FakeProvider};
 use muster_provider::{
     Capabilities, Dialer, Finding, Machine, MachineBatch, MachineRequest, PowerOff, Properties, Provider,
     ProviderError, Tags,
 };
 use muster_stdx::{OnError, Supervisor};
-use muster_types::{ClusterName, MachineId, NodeName, Redacted};
+use muster_types::{ClusterName, MachineId};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::links::LoginDialer;
+use crate::support::Agents;
 use muster_cloud_sim::dice::Dice;
 use muster_cloud_sim::life::Life;
 use muster_cloud_sim::store::Disk;
@@ -132,6 +131,7 @@ impl Exchange {
 pub(crate) struct Wire {
     pub(crate) exchange: Exchange,
     pub(crate) provider: FakeProvider,
+    pub(crate) agents: Agents,
     pub(crate) life: Life,
 }
 
@@ -252,7 +252,7 @@ impl Provider for Wire {
     }
 
     fn dialer(&self) -> Arc<dyn Dialer> {
-        Arc::new(NoDialer)
+        Arc::new(LoginDialer(self.agents.clone()))
     }
 
     async fn console(&self, id: &MachineId, lines: usize) -> Answer<Vec<String>> {
@@ -270,73 +270,5 @@ impl PowerOff for Wire {
     async fn stop(&self, id: &MachineId) -> Answer<()> {
         let (about, id) = (id.to_string(), id.clone());
         self.order("stop", &about, async move |provider: FakeProvider| provider.stop(&id).await).await
-    }
-}
-
-/// The engine reaches agents through its links only.
-struct NoDialer;
-
-#[async_trait]
-impl Dialer for NoDialer {
-    async fn connect(&self, address: SocketAddr) -> std::io::Result<TcpStream> {
-        Err(std::io::Error::other(format!("nobody dials {address} here")))
-    }
-
-    async fn ping(&self, address: IpAddr) -> std::io::Result<()> {
-        Err(std::io::Error::other(format!("nobody pings {address} here")))
-    }
-}
-
-/// Agents at the end of a wire.
-pub(crate) struct Links<T> {
-    pub(crate) inner: T,
-    pub(crate) dice: Dice,
-    pub(crate) life: Life,
-}
-
-impl<T: Sync> Links<T> {
-    async fn call<R: Send>(&self, what: &'static str, call: impl Future<Output = R> + Send) -> R {
-        let slow = async {
-            tokio::time::sleep(self.dice.milliseconds(50)).await;
-            call.await
-        };
-        self.life.call(what, slow).await
-    }
-}
-
-impl<T: AgentLinks> AgentLinks for Links<T> {
-    fn node(&self, name: &NodeName, address: IpAddr) -> Arc<dyn AgentLink> {
-        Arc::new(Links { inner: self.inner.node(name, address), dice: self.dice.clone(), life: self.life.clone() })
-    }
-}
-
-#[async_trait]
-impl AgentLink for Links<Arc<dyn AgentLink>> {
-    async fn status(&self) -> Result<StatusReply, LinkError> {
-        self.call("agent status", self.inner.status()).await
-    }
-
-    async fn enrol(&self, token: &Redacted<String>) -> Result<(), LinkError> {
-        self.call("enrol", self.inner.enrol(token)).await
-    }
-
-    async fn renew(&self) -> Result<(), LinkError> {
-        self.call("renew certificate", self.inner.renew()).await
-    }
-
-    async fn apply(&self, request: &ApplyRequest) -> Result<LinkStream<ApplyEvent>, LinkError> {
-        self.call("apply", self.inner.apply(request)).await
-    }
-
-    async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError> {
-        self.call("checks", self.inner.checks(checks)).await
-    }
-
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
-        self.call("run", self.inner.run(command)).await
-    }
-
-    async fn ping(&self) -> Result<(), LinkError> {
-        self.call("ping", self.inner.ping()).await
     }
 }

@@ -5,7 +5,7 @@ mod agents;
 mod mortal;
 mod world;
 
-pub(crate) use agents::{Agents, Trouble};
+pub(crate) use agents::{Agents, Trouble, system};
 pub(crate) use mortal::Mortality;
 pub(crate) use muster_cloud_sim::desired_state::{TestDesiredState, TestGroup, Wants, name};
 pub(crate) use world::{Process, World};

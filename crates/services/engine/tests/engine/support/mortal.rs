@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_api::Event;
-use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
+use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
 use muster_engine::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 use muster_provider::fake::{Edge, FakeProvider};
 use muster_provider::{
@@ -17,6 +17,7 @@ use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeReco
 use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Generation, MachineId, NodeName, Redacted};
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
@@ -324,5 +325,9 @@ impl AgentLink for Mortal<Arc<dyn AgentLink>> {
 
     async fn ping(&self) -> Result<(), LinkError> {
         self.life.call("ping", self.inner.ping()).await
+    }
+
+    async fn call(&self, route: &AgentRoute<Value, Value>, request: &Value) -> Result<Value, LinkError> {
+        self.life.call(route.subject, self.inner.call(route, request)).await
     }
 }

@@ -1,0 +1,98 @@
+//! Lists the violations that the program is known to have, each with a story that shows it.
+
+use super::file::Group::{Db, Web};
+use super::file::{Access, Edit, Layout};
+use super::laws::{Case, Rule, Violation};
+use super::record::{Contact, Node, Run};
+use super::script::{Event, Script};
+use crate::support::system::{Cause, Defect};
+
+pub(super) struct KnownFailure {
+    pub(super) name: &'static str,
+    rules: &'static [Rule],
+    /// The circumstances in which a violation of these rules is this failure.
+    applies: fn(&Case<'_>) -> bool,
+    pub(super) story: fn() -> Script,
+}
+
+impl KnownFailure {
+    pub(super) fn explains(&self, runs: &[Run], violation: &Violation) -> bool {
+        self.rules.contains(&violation.rule) && (self.applies)(&Case::new(runs, &violation.node))
+    }
+}
+
+pub(super) const KNOWN_FAILURES: &[KnownFailure] = &[
+    // The record of a node that was off says `failed`. So the revert skips it, as if the edit had repaired it.
+    KnownFailure {
+        name: "returned-node-keeps-edit",
+        rules: &[Rule::TakenBack],
+        applies: |case| has_returned(case, case.node) && case.node.after().works() && case.run.has_stopped,
+        story: || story(&[&[off(2)], &[Event::Edit(Edit::Bad(Web, Defect::Check, 3))]]),
+    },
+    // On such a node, only steps and checks count as failures. It reverts alone, and the rollout goes on.
+    KnownFailure {
+        name: "lockout-of-returned-node-stops-nothing",
+        rules: &[Rule::TakenBack, Rule::StopsAtFailure],
+        applies: |case| {
+            let is_locked = |node: &Node| node.breakage().is_some_and(|change| change.after.has(Defect::Sshd));
+            case.run.nodes.values().any(|node| has_returned(case, node) && is_locked(node))
+        },
+        story: || story(&[&[off(3)], &[Event::Edit(Edit::Bad(Web, Defect::Sshd, 3))]]),
+    },
+    // The backlog has no entry for a login in a file, so nothing ends it on a node that a rollout has not reached.
+    KnownFailure {
+        name: "missed-login-stays",
+        rules: &[Rule::CatchesUp],
+        applies: |case| has_only_logins_left(case) && case.node.first(Cause::Document).is_none(),
+        story: || story(&[&[END_LOGIN, Event::Edit(Edit::Bad(Db, Defect::Check, 1)), off(3), Event::Controller]]),
+    },
+    // A run needs a log-in only if one worked at its start. So it confirms the lockout that a killed run has left on trial.
+    KnownFailure {
+        name: "next-run-confirms-lockout",
+        rules: &[Rule::WorksAgain, Rule::NoLockout],
+        applies: |case| {
+            let is_resumed = |node: &Node| node.before.has(Defect::Sshd) && node.first(Cause::Document).is_some();
+            case.node.after().has(Defect::Sshd) && case.past().chain([case.node]).any(is_resumed)
+        },
+        story: || story(&[&[Event::Edit(Edit::Bad(Db, Defect::Sshd, 1)), Event::KilledAfter(1), Event::NoPause], &[]]),
+    },
+    // A revert takes the replacements of ended access from the document on trial, even if that is older than the revocation.
+    KnownFailure {
+        name: "revert-of-earlier-edit-restores-access",
+        rules: &[Rule::StaysEnded, Rule::EndsBeforeBatches, Rule::EndsWithRun, Rule::CatchesUp],
+        applies: |case| {
+            let changes = case.past().chain([case.node]).flat_map(|node| &node.changes);
+            let causes: Vec<Cause> = changes.map(|change| change.cause).collect();
+            causes.windows(2).any(|pair| matches!(pair, [Cause::Revocation, Cause::OrderedRevert | Cause::TimedRevert]))
+        },
+        story: || {
+            let killed = [Event::Edit(Edit::Good(Web)), Event::KilledAfter(2)];
+            story(&[&killed, &[Event::Edit(Edit::RemoveUser), Event::Edit(Edit::Bad(Web, Defect::Check, 1))]])
+        },
+    },
+];
+
+const END_LOGIN: Event = Event::Edit(Edit::ToggleAccess(Access::Login(1)));
+
+fn story(runs: &[&[Event]]) -> Script {
+    Script {
+        seed: 0,
+        layout: Layout { db: 1, web: 3, web_needs_db: false, batch_max: 2 },
+        access: vec![Access::Key(1), Access::Sudo, Access::Login(1)],
+        runs: runs.iter().map(|events| events.to_vec()).collect(),
+    }
+}
+
+fn off(number: usize) -> Event {
+    Event::Off { group: Web, number, after: 0 }
+}
+
+/// Whether an earlier run could not reach the node, and none has succeeded since.
+fn has_returned(case: &Case<'_>, node: &Node) -> bool {
+    let mut past = case.unsuccessful().iter().map(|run| &run.nodes[node.name()]);
+    past.any(|node| node.contact == Contact::Off || !node.was_asked)
+}
+
+fn has_only_logins_left(case: &Case<'_>) -> bool {
+    case.excess(case.node.after()).iter().all(|access| matches!(access, Access::Login(_)))
+}

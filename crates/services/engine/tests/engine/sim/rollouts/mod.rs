@@ -1,0 +1,135 @@
+//! Simulates rollouts of good and bad edits under crashes, lost messages and nodes that are off.
+
+mod file;
+mod known;
+mod laws;
+mod owner;
+mod play;
+mod record;
+mod script;
+mod situations;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+use std::panic::catch_unwind;
+use std::thread;
+
+use muster_testkit::{count, figure};
+use parking_lot::Mutex;
+
+use super::{replay_command, seeds};
+use known::KNOWN_FAILURES;
+use laws::{Rule, Violation};
+use play::{Played, play};
+use script::Script;
+use situations::situations;
+
+const TEST: &str = "rollouts_keep_the_laws";
+
+#[derive(Default)]
+struct Results {
+    situations: BTreeMap<&'static str, usize>,
+    /// The seeds with each known failure.
+    known: BTreeMap<&'static str, BTreeSet<u64>>,
+    /// The seeds with other violations.
+    failed: BTreeMap<Rule, BTreeSet<u64>>,
+}
+
+impl Results {
+    fn add(&mut self, seed: u64, played: &Played) {
+        for (name, has_occurred) in played.runs.iter().flat_map(situations) {
+            *self.situations.entry(name).or_default() += usize::from(has_occurred);
+        }
+        for violation in &played.violations {
+            match known_as(played, violation) {
+                Some(name) => self.known.entry(name).or_default().insert(seed),
+                None => self.failed.entry(violation.rule).or_default().insert(seed),
+            };
+        }
+    }
+}
+
+#[test]
+fn rollouts_keep_the_laws() {
+    let seeds = seeds(count(35, 5000), &[]);
+    let results = play_all(&seeds);
+
+    figure("rollouts-seeds", seeds.len());
+    for (name, runs) in &results.situations {
+        figure(&format!("rollouts-{name}"), runs);
+    }
+    for (name, seeds) in &results.known {
+        figure(&format!("rollouts-known-{name}"), seeds.len());
+    }
+
+    let reports: Vec<String> = results.failed.iter().map(|(rule, seeds)| report(*rule, seeds)).collect();
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
+    let is_replay = seeds.len() == 1;
+    for (name, runs) in results.situations {
+        assert!(is_replay || runs > seeds.len() / 200, "only {runs} runs had {name}");
+    }
+}
+
+#[test]
+fn each_known_failure_still_occurs() {
+    let mut missing = Vec::new();
+    for known in KNOWN_FAILURES {
+        let played = play(&(known.story)());
+        if !played.violations.iter().any(|violation| known.explains(&played.runs, violation)) {
+            missing.push(format!("{}:\n{}", known.name, transcript(&played)));
+        }
+    }
+    assert!(missing.is_empty(), "remove what is repaired from the known failures:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn a_seed_gives_the_same_story_again() {
+    for script in (0..2).map(Script::random) {
+        assert_eq!(transcript(&play(&script)), transcript(&play(&script)));
+    }
+}
+
+fn play_all(seeds: &[u64]) -> Results {
+    let results = Mutex::new(Results::default());
+    // In an ordinary run, other tests use the other processors.
+    let threads = count(1, thread::available_parallelism().map_or(1, NonZero::get));
+    thread::scope(|scope| {
+        for share in seeds.chunks(seeds.len().div_ceil(threads)) {
+            let results = &results;
+            scope.spawn(move || {
+                for &seed in share {
+                    let played = catch_unwind(|| play(&Script::random(seed)));
+                    let played = played.unwrap_or_else(|_| panic!("{}", replay_command(seed, TEST)));
+                    results.lock().add(seed, &played);
+                }
+            });
+        }
+    });
+    results.into_inner()
+}
+
+fn known_as(played: &Played, violation: &Violation) -> Option<&'static str> {
+    KNOWN_FAILURES.iter().find(|known| known.explains(&played.runs, violation)).map(|known| known.name)
+}
+
+/// Shows the story of the first seed, without the events that the violation does not need.
+fn report(rule: Rule, seeds: &BTreeSet<u64>) -> String {
+    let still_fails = |script: &Script| {
+        let played = play(script);
+        played.violations.iter().any(|violation| violation.rule == rule && known_as(&played, violation).is_none())
+    };
+    let mut script = Script::random(*seeds.first().unwrap());
+    while let Some(simpler) = script.simpler().into_iter().find(still_fails) {
+        script = simpler;
+    }
+
+    let first: Vec<&u64> = seeds.iter().take(20).collect();
+    let command = replay_command(script.seed, TEST);
+    let story = transcript(&play(&script));
+    format!("{rule:?} is violated by {} seeds, first by {first:?}\n{command}\n{script:?}\n{story}", seeds.len())
+}
+
+fn transcript(played: &Played) -> String {
+    let runs: String = played.runs.iter().map(ToString::to_string).collect();
+    format!("{runs}violations: {:?}\n", played.violations)
+}
