@@ -107,7 +107,7 @@ test:
       undone: { on: "@client", command: "! mountpoint /srv/other" }
   upgrade_interrupts: true # clients mount the folder again
   removed: [{ on: files-1, command: grep -x stored /srv/nfs/share/kept }, { on: "@client", command: "! mountpoint /shared" }]
-  ignore: [rpc-statd-notify.service, rpcbind.service, rpcbind.socket, tcp/111, "udp/*"] # other software may use them; statd has a random port
+  ignore: [rpc-statd-notify.service, rpcbind.service, rpcbind.socket, tcp/111, udp/111] # other software may use them
   loses_data: [files]
   foreign_write:
     - { on: files-1, command: "install -D /etc/os-release /srv/nfs/share/report" }

@@ -24,6 +24,10 @@ for table in tcp tcp6 udp udp6; do
       tcp/0A | udp/07) port=$((0x${address#*:})) ;;
       *) continue ;;
     esac
+    # So do the reserved ports that the C library chooses for local RPC calls, as in rpc.statd.
+    if [ "$table/${address%:*}" = udp/0100007F ] && [ "$port" -ge 512 ] && [ "$port" -lt 1024 ]; then
+      continue
+    fi
     if [ "$port" -lt "$first" ] || [ "$port" -gt "$last" ]; then
       echo "port ${table%6}/$port"
     fi
