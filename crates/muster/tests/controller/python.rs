@@ -75,6 +75,7 @@ fn schemathesis_finds_no_server_error_and_no_violation_of_the_schema() {
     let sandbox = new_sandbox();
     let namespaces = "unshare --mount --net --pid --fork --kill-child --mount-proc";
     let requests_min = count(1_000, 14_000);
-    let ended = run(&sandbox, &format!("{namespaces} bash {TESTS}/fuzz_api.sh {python} {requests_min}"));
+    let script = format!("{namespaces} bash {TESTS}/fuzz_api.sh {python} {requests_min}");
+    let ended = shell(&sandbox, &script).wait_within(Duration::from_hours(1)).success();
     figure("requests", ended.stdout.lines().last().unwrap());
 }
