@@ -78,12 +78,20 @@ pub const SOAKS: &[Soak] = &[
                and a removal. With simulated agents, 5,000 seeds roll out good and bad edits under crashes, lost \
                messages and nodes that are off (`rollouts`); that part passes if all violations are known failures.",
         sources: &[&["crates/services/engine", "crates/core/plan", "crates/core/spec", "crates/core/cloudinit"]],
-        work: Work::Tests(Tests::new("--workspace --test engine", &["sim::", "crash::"])),
+        // Without optimisation, most of the time goes into parsing documents.
+        work: Work::Tests(Tests::new(
+            "-p muster-engine --test engine \
+             --config=profile.dev.package.granit-parser.opt-level=2 \
+             --config=profile.dev.package.muster-doc.opt-level=2 \
+             --config=profile.dev.package.muster-cloudinit.opt-level=2 \
+             --config=profile.dev.package.muster-engine.opt-level=1",
+            &["sim::", "crash::"],
+        )),
     },
     Soak {
         name: "edits",
         what: "Runs 200 random sequences of edits with new seeds, in eight parts, on sandbox nodes and SSH hosts. \
-               Another part runs 25 on used hosts with nginx, PostgreSQL and cron. The \
+               Another part runs 12 on used hosts with nginx, PostgreSQL and cron. The \
                edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
                [known failures](guides/testing-edits.md#known-failures).",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
