@@ -44,3 +44,16 @@ fn the_password_can_be_a_secret_and_other_keys_stay() {
     assert!(lab.hosts.run("a1", KEYS).starts_with("ssh-rsa AAAA other\nssh-ed25519 "));
     lab.muster("down --yes").success();
 }
+
+#[test]
+fn the_installed_key_outlasts_a_power_cut() {
+    let lab = Lab::used(1);
+    lab.hosts.run("a1", "rm -r /home/asked/.ssh");
+    let secrets = format!("secrets: {{ first: 'command:echo {}' }}", lab.hosts.password());
+    lab.describe_with(&secrets, "password: first", "hosts: [a1]");
+    lab.muster("up").success();
+
+    lab.hosts.host("a1").cut_power();
+    lab.hosts.host("a1").power_on();
+    assert!(lab.hosts.run("a1", KEYS).starts_with("ssh-ed25519 "));
+}

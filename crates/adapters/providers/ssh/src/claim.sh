@@ -87,6 +87,7 @@ undo_changes() {
     if command -v timeout >/dev/null 2>&1; then limit='timeout -s KILL 900'; else limit=; fi
     restored=$($limit "$program" restore-host "$1" 9<&- && of_recipes) || return
     printf '%s\n' "$restored" 2>/dev/null >"$home/restored"
+    flush "$home/restored"
     printf '%s\n' "$restored"
 }
 

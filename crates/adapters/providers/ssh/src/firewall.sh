@@ -104,7 +104,7 @@ firewall_add() {
         new=$(printf '%s\n' "$2" | firewall_filter lacks "$present")
         [ -n "$new" ] || continue
         printf '%s\n' "$new" | sed "s/^/$kind $zone /" | cat >>$firewall_record || exit
-        sync $firewall_record 2>/dev/null
+        flush $firewall_record
         printf '%s\n' "$new" | firewall_edit add "$kind" "$zone" || exit
     done
 }
@@ -122,7 +122,7 @@ firewall_remove() {
             printf '%s\n' "$ours" | firewall_filter has "$present" | firewall_edit remove "$kind" "$zone" || exit
         fi
         firewall_filter lacks "$(printf '%s\n' "$ours" | sed "s/^/$kind $zone /")" <$firewall_record >$firewall_record.new &&
-            mv $firewall_record.new $firewall_record || exit
+            flush $firewall_record.new && mv $firewall_record.new $firewall_record || exit
     done
 }
 

@@ -19,6 +19,7 @@ file=.ssh/authorized_keys
 if grep -qsxF "$key" $file; then exit 0; fi
 if [ -s $file ] && [ -n "$(tail -c 1 $file)" ]; then echo >>$file; fi
 printf '%s\n' "$key" | cat >>$file || exit 1
+sync $file .ssh . 2>/dev/null || :
 restorecon .ssh $file 2>/dev/null || :"#;
 
 #[derive(Default)]
