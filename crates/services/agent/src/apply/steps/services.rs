@@ -112,8 +112,8 @@ pub(super) fn unit_state(machine: &Machine, unit: &str) -> io::Result<UnitState>
     let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else {
         return Ok(UnitState::default());
     };
-    let output =
-        subprocess::command(&program, &["show", "--property=LoadState,ActiveState,UnitFileState", "--", unit]).output()?;
+    let output = subprocess::command(&program, &["show", "--property=LoadState,ActiveState,UnitFileState", "--", unit])
+        .output()?;
     if !output.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }

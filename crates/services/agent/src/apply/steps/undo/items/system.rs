@@ -46,6 +46,10 @@ pub(in crate::apply) async fn record_unit(machine: &Machine, kind: &StepKind) ->
 /// A unit that the machine had, such as sshd, must start as before if the run fails before the unit's script. It need not be
 /// active or enabled: a socket may start it.
 fn let_existing_unit_start(machine: &Machine, unit: &str) -> Result<(), StepError> {
+    // On a machine that Muster has created, the packages of recipes may be in the image, and must wait like new ones.
+    if !Ledger::on(machine).is_existing_host && !matches!(unit, "ssh.service" | "sshd.service") {
+        return Ok(());
+    }
     let is_held_by_image = machine.inside(&format!("/etc/systemd/system/{unit}.d/{HOLD_FILE}")).exists();
     if is_held_by_image
         || is_defined_by_cluster(machine, unit)?
