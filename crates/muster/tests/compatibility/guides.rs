@@ -18,6 +18,8 @@ const REPLACEMENTS: &[Replacement] = &[
     Replacement { page: "README", released: "cargo run --locked --", today: "muster" },
     // The page shows the answers of its nodes in order, while they arrive in any.
     Replacement { page: "README", released: "head -1 /etc/hello\n", today: "head -1 /etc/hello | sort\n" },
+    // Gossip may doubt a replaced node until its next probe.
+    Replacement { page: "trouble", released: "```sh\nmuster drift\n", today: "```sh until\nmuster drift\n" },
 ];
 
 /// Pages that have no block of commands to run.

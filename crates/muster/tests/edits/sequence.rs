@@ -24,7 +24,7 @@ pub(crate) enum Machines {
     Systemd,
     /// Existing hosts with sshd.
     Hosts,
-    /// Existing hosts with systemd, nginx and PostgreSQL, whose `sudo` needs a password.
+    /// Existing hosts with systemd, nginx and a database, whose `sudo` needs a password.
     Used,
 }
 

@@ -21,7 +21,7 @@ pub struct UsedHost<'a> {
 }
 
 impl SshHosts {
-    /// Hosts `a1`, `a2`… with Debian 12, on which systemd runs sshd, nginx, PostgreSQL and cron. They have the agent's program
+    /// Hosts `a1`, `a2`… with Debian 12, on which systemd runs sshd, nginx, `postgres` and cron. They have the agent's program
     /// already, which saves its transfer.
     ///
     /// The owner logs in as `asked`, or on request as `admin` or `plain`, but not as `root`. `/data` is the disk `/dev/sdb`, with

@@ -50,7 +50,7 @@ first_process() {
 stop_file_system() (
     exec 3<"$1"
     # A path that leads elsewhere must never stop a disk of the machine that runs the test.
-    device=$(stat --dereference --format=%Hd:%Ld /dev/fd/3)
+    device=$(stat --dereference --format=%Hd:%Ld /proc/self/fd/3)
     grep -qE "/$name/(system|data)\$" "/sys/dev/block/$device/loop/backing_file" || exit
     # The numbers are EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH.
     perl -e 'my $flags = pack("L", 2); ioctl(STDIN, 0x8004587d, $flags) or die $!' <&3

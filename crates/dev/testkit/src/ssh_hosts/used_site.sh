@@ -14,6 +14,9 @@ link set street up
 addr add 10.91.0.1/24 dev street
 LINKS
 
+# The /dev of a container lacks the loop devices that are added after its start.
+if [ "$(findmnt --noheadings --output FSTYPE /dev)" = tmpfs ]; then mount -t devtmpfs devtmpfs /dev; fi
+
 # Disks are in memory, where flushing them costs nothing.
 mkdir memory
 mount -t tmpfs -o mode=755 memory memory

@@ -33,6 +33,7 @@ macro_rules! uses {
 
 #[rustfmt::skip]
 #[expect(dead_code, reason = "it only has to compile")]
+#[expect(clippy::implied_bounds_in_impls, reason = "it names each derived trait")]
 mod generated {
     mod api;
     mod client;

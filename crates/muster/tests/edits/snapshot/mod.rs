@@ -183,6 +183,11 @@ impl Difference {
         ["key ", "password ", "sudo ", "member ", "admitted "].iter().any(|kind| self.fact.starts_with(kind))
     }
 
+    /// Whether one of the others concerns the same fact on the same node.
+    pub(crate) fn is_about_one_of(&self, others: &[Self]) -> bool {
+        others.iter().any(|other| other.place == self.place && other.fact == self.fact)
+    }
+
     pub(crate) fn details(&self) -> String {
         match &self.kind {
             DifferenceKind::Field { found, expected, .. } => {

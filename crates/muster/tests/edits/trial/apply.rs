@@ -269,9 +269,9 @@ impl Trial<'_> {
         self.expect_none(Law::Rollout, |lab| {
             // A revert also repairs changes by hand.
             let after = lab.snapshot();
-            let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
+            let wrong = after.differences_from(&fresh);
             let mut changes = after.differences_from(before);
-            changes.retain(|change| wrong.contains(&change.fact));
+            changes.retain(|change| change.is_about_one_of(&wrong));
             // A change by hand may have ended the access before the edit replaced it.
             let ended = changes.iter().cloned().chain(after.differences_from(&fresh));
             let ended: Vec<Difference> = ended.filter(ends_access).collect();

@@ -165,14 +165,15 @@ impl Trial<'_> {
             let prunes = self.history.iter().any(|file| file.value("edition") > 0);
             self.expect_none(Law::Plan, |lab| {
                 let after = lab.snapshot();
-                let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
+                let wrong = after.differences_from(&fresh);
                 let mut changes = after.differences_from(&before);
                 let mounts = changes.iter().filter_map(|change| change.fact.strip_prefix("mount "));
                 let mounts: Vec<String> = mounts.map(str::to_owned).collect();
                 let is_mounted = |change: &Difference| {
                     path_of(change).is_some_and(|path| mounts.iter().any(|mount| path.starts_with(mount)))
                 };
-                changes.retain(|change| wrong.contains(&change.fact) || !(is_transient(change) || is_mounted(change)));
+                changes
+                    .retain(|change| change.is_about_one_of(&wrong) || !(is_transient(change) || is_mounted(change)));
 
                 // The mounts of the features are in memory. Nothing restores what is only kept there.
                 let is_mount = |place: &str, path: &Path| before.has(place, &format!("mount {}", path.display()));
@@ -313,6 +314,8 @@ impl Trial<'_> {
                 ("had", true),
                 ("added", values.windows(2).any(|pair| pair[0] == 0 && pair[1] > 0)),
                 ("changed", distinct.len() > 1),
+                ("adding", matches!(values[..], [.., 0, new] if new > 0)),
+                ("changing", matches!(values[..], [.., old, new] if old > 0 && new > 0 && old != new)),
                 ("removed", self.settings.value(setting) == 0),
             ];
             words.extend(cases.iter().filter(|(_, holds)| *holds).map(|(word, _)| format!("{word}:{setting}")));

@@ -159,7 +159,7 @@ impl File {
         for access in self.access(group) {
             match access {
                 Access::Key(number) => {
-                    user.entry("ssh_authorized_keys").or_default().push(format!("{KEY_PREFIX}{number}"))
+                    user.entry("ssh_authorized_keys").or_default().push(format!("{KEY_PREFIX}{number}"));
                 }
                 Access::Sudo => user.entry("sudo").or_default().push("ALL=(ALL) NOPASSWD: ALL".to_owned()),
                 Access::Membership => user.entry("groups").or_default().push("staff".to_owned()),

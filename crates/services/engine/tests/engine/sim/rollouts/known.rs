@@ -1,7 +1,7 @@
 //! Lists the violations that the program is known to have, each with a story that shows it.
 
 use super::file::Group::{Db, Web};
-use super::file::{Access, Edit, Layout};
+use super::file::{Access, Edit, Layout, access_of};
 use super::laws::{Case, Rule, Violation};
 use super::record::{Contact, Node, Run};
 use super::script::{Event, Script};
@@ -35,7 +35,10 @@ pub(super) const KNOWN_FAILURES: &[KnownFailure] = &[
         rules: &[Rule::TakenBack, Rule::StopsAtFailure],
         applies: |case| {
             let is_locked = |node: &Node| node.breakage().is_some_and(|change| change.after.has(Defect::Sshd));
-            case.run.nodes.values().any(|node| has_returned(case, node) && is_locked(node))
+            let is_cause = |node: &Node| has_returned(case, node) && is_locked(node);
+            // Another failure in the node's own group must stop that group all the same.
+            let mut broken = case.run.nodes_of(case.node.group()).filter(|node| node.breakage().is_some()).peekable();
+            if broken.peek().is_some() { broken.any(is_cause) } else { case.run.nodes.values().any(is_cause) }
         },
         story: || story(&[&[off(3)], &[Event::Edit(Edit::Bad(Web, Defect::Sshd, 3))]]),
     },
@@ -60,11 +63,7 @@ pub(super) const KNOWN_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         name: "revert-of-earlier-edit-restores-access",
         rules: &[Rule::StaysEnded, Rule::EndsBeforeBatches, Rule::EndsWithRun, Rule::CatchesUp],
-        applies: |case| {
-            let changes = case.past().chain([case.node]).flat_map(|node| &node.changes);
-            let causes: Vec<Cause> = changes.map(|change| change.cause).collect();
-            causes.windows(2).any(|pair| matches!(pair, [Cause::Revocation, Cause::OrderedRevert | Cause::TimedRevert]))
-        },
+        applies: has_regained_access_from_earlier_trial,
         story: || {
             let killed = [Event::Edit(Edit::Good(Web)), Event::KilledAfter(2)];
             story(&[&killed, &[Event::Edit(Edit::RemoveUser), Event::Edit(Edit::Bad(Web, Defect::Check, 1))]])
@@ -91,6 +90,29 @@ fn off(number: usize) -> Event {
 fn has_returned(case: &Case<'_>, node: &Node) -> bool {
     let mut past = case.unsuccessful().iter().map(|run| &run.nodes[node.name()]);
     past.any(|node| node.contact == Contact::Off || !node.was_asked)
+}
+
+/// Whether a revert has added access, after one run had begun the trial and a later one had sent a revocation.
+fn has_regained_access_from_earlier_trial(case: &Case<'_>) -> bool {
+    let mut is_revoked_later = false;
+    for node in case.past().chain([case.node]) {
+        let mut has_own_trial = false;
+        for (before, change) in node.transitions() {
+            match change.cause {
+                Cause::Document => {
+                    has_own_trial = true;
+                    is_revoked_later = false;
+                }
+                Cause::Revocation => is_revoked_later = !has_own_trial,
+                Cause::OrderedRevert | Cause::TimedRevert => {
+                    if is_revoked_later && !access_of(&change.after).is_subset(&access_of(before)) {
+                        return true;
+                    }
+                }
+            }
+        }
+    }
+    false
 }
 
 fn has_only_logins_left(case: &Case<'_>) -> bool {

@@ -44,19 +44,20 @@ pub(super) fn play(script: &Script) -> Played {
     simulate(Box::pin(async {
         let mut player = Player::new(script).await;
         let mut runs = Vec::new();
+        let mut violations = Vec::new();
         for index in 0..=script.runs.len() {
             let Some(events) = script.runs.get(index).cloned().or_else(|| player.correction(runs.last()?)) else {
                 break;
             };
             runs.push(Box::pin(player.run(events)).await);
-            let violations = laws::check(&runs);
+            violations = laws::check(&runs);
             if !violations.is_empty() {
-                return Played { runs, violations };
+                break;
             }
         }
         assert_eq!(player.world.exchange.wrongs(), Vec::<String>::new());
         assert_eq!(player.world.exchange.cloud.made().len(), player.histories.len(), "no edit needs a new machine");
-        Played { runs, violations: Vec::new() }
+        Played { runs, violations }
     }))
 }
 
