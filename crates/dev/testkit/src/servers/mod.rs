@@ -1,6 +1,7 @@
 //! Starts Debian's servers for tests: unpacked by `cargo xtask setup`, run for one test on loopback, in separate namespaces that
 //! end with it. The machine's own files and servers are not affected.
 
+pub(crate) mod http_mock;
 pub mod kubernetes;
 pub(crate) mod postgres;
 

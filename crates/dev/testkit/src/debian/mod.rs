@@ -1,5 +1,7 @@
 //! Provides Debian with systemd to test machines that run in namespaces.
 
+pub(crate) mod repository;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
