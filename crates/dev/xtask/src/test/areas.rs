@@ -52,7 +52,13 @@ const RULES: &[Rule] = &[
     root(
         Nodes,
         "muster-agent",
-        &["exec::tests::start::a_user_is", "exec::tests::start::the_terminal_of_another", "apply::steps::tests::"],
+        &[
+            "exec::tests::start::a_user_is",
+            "exec::tests::start::the_terminal_of_another",
+            "apply::steps::tests::",
+            "apply::tests::day_two::access_from_an_earlier",
+            "apply::tests::removal::lines_modes_and_settings",
+        ],
     ),
     root(Nodes, "muster-provider-local", &["node::shared_folders::tests::a_folder_is_created"]),
     root(Nodes, "muster-sys", &["session::tests::a_user_has"]),
