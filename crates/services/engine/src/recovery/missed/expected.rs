@@ -148,6 +148,7 @@ impl Inputs<'_> {
         let missed = Missed {
             machine: record.machine.clone()?,
             recorded: record.document_hash.clone(),
+            before_trial: record.trial.as_ref().and_then(|trial| trial.former.as_ref()?.document_hash.clone()),
             losing: (!users.is_empty() || is_uncertain || possible.len() > 1 || record.document.is_none())
                 .then_some(users),
             possible,

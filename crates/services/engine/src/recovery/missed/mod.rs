@@ -28,6 +28,9 @@ pub struct Missed {
     machine: MachineId,
     /// The hash in the node's record at the time.
     recorded: Option<String>,
+    /// The hash from before the rollout that was unfinished on the node at the time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    before_trial: Option<String>,
     /// The hashes of all documents that the node may have.
     possible: BTreeSet<String>,
     /// The configuration of the last run, with guesses for addresses that were unknown.
@@ -59,7 +62,10 @@ pub struct Missed {
 impl Missed {
     /// False once the node has another machine, or has completed any other configuration.
     pub fn is_about(&self, record: &NodeRecord) -> bool {
-        record.machine.as_ref() == Some(&self.machine) && record.document_hash == self.recorded
+        // A revert changes the record first, even if it then cannot reach the node.
+        let awaits_revert =
+            record.trial.is_some() && self.before_trial.is_some() && record.document_hash == self.before_trial;
+        record.machine.as_ref() == Some(&self.machine) && (record.document_hash == self.recorded || awaits_revert)
     }
 
     /// Whether the last run had another configuration for the node than its record has.

@@ -51,7 +51,8 @@ impl Results {
 
 #[test]
 fn rollouts_keep_the_laws() {
-    let seeds = seeds(count(35, 5000), &[]);
+    // In these two, a node is off during the revert of a killed rollout, and must still get its revocations.
+    let seeds = seeds(count(35, 5000), &[1301, 4084]);
     let results = play_all(&seeds);
 
     figure("rollouts-seeds", seeds.len());
