@@ -1,7 +1,7 @@
 //! Lists the violations that the program is known to have, each with a story that shows it.
 
 use super::file::Group::{Db, Web};
-use super::file::{Access, Edit, Layout, access_of};
+use super::file::{Access, Edit, Layout, access_of, content_of};
 use super::laws::{Case, Rule, Violation};
 use super::record::{Contact, Node, Run};
 use super::script::{Event, Script};
@@ -34,7 +34,7 @@ pub(super) const KNOWN_FAILURES: &[KnownFailure] = &[
         name: "lockout-of-returned-node-stops-nothing",
         rules: &[Rule::TakenBack, Rule::StopsAtFailure],
         applies: |case| {
-            let is_locked = |node: &Node| node.breakage().is_some_and(|change| change.after.has(Defect::Sshd));
+            let is_locked = |node: &Node| node.breakage().is_some_and(|change| change.after.locks_out());
             let is_cause = |node: &Node| has_returned(case, node) && is_locked(node);
             // Another failure in the node's own group must stop that group all the same.
             let mut broken = case.run.nodes_of(case.node.group()).filter(|node| node.breakage().is_some()).peekable();
@@ -67,6 +67,48 @@ pub(super) const KNOWN_FAILURES: &[KnownFailure] = &[
         story: || {
             let killed = [Event::Edit(Edit::Good(Web)), Event::KilledAfter(2)];
             story(&[&killed, &[Event::Edit(Edit::RemoveUser), Event::Edit(Edit::Bad(Web, Defect::Check, 1))]])
+        },
+    },
+    // Only the record decides whether a node is edited. After an unfinished rollout, it may show the former file too early.
+    KnownFailure {
+        name: "return-after-killed-run-has-no-batch",
+        rules: &[Rule::SmallBatches],
+        applies: returns_without_batch,
+        story: || {
+            let killed = [Event::Edit(Edit::Good(Web)), Event::KilledAfter(2)];
+            story(&[&killed, &[Event::Rollback(1), Event::Off { group: Web, number: 1, after: 2 }], &[]])
+        },
+    },
+    // A revert keeps the replacement of a login, which the record does not show. So the next plan does not end it early.
+    KnownFailure {
+        name: "replacing-login-waits-for-batch",
+        rules: &[Rule::EndsBeforeBatches],
+        applies: |case| {
+            let revoked = case.node.first(Cause::Revocation).map_or(&case.node.before, |change| &change.after);
+            let is_cause = |access: &Access| matches!(access, Access::Login(_)) && is_replacement(case, *access);
+            let left = case.excess(revoked);
+            !left.is_empty() && left.iter().all(is_cause)
+        },
+        story: || {
+            let bad = Event::Edit(Edit::Bad(Web, Defect::Check, 3));
+            let swap = [END_LOGIN, Event::Edit(Edit::ToggleAccess(Access::Login(2)))];
+            story(&[&[bad, swap[0], swap[1]], &[Event::Edit(Edit::Good(Web)), swap[0], swap[1]]])
+        },
+    },
+    // A node that reports the hash of the wanted document gets no revocation, although a revert has left it a replacement.
+    KnownFailure {
+        name: "missed-rollback-keeps-replacement",
+        rules: &[Rule::CatchesUp],
+        applies: |case| {
+            case.run.events.iter().any(|event| matches!(event, Event::Rollback(_)))
+                && case.node.changes.is_empty()
+                && content_of(case.node.after()) == case.run.file.content(case.node.group())
+                && case.excess(case.node.after()).iter().all(|access| is_replacement(case, *access))
+        },
+        story: || {
+            let [old, new] = [1, 2].map(|number| Edit::ToggleAccess(Access::Key(number)));
+            let failed = [Edit::Bad(Web, Defect::Check, 1), old, new].map(Event::Edit);
+            story(&[&failed, &[Event::Rollback(1), off(3), Event::Controller]])
         },
     },
 ];
@@ -113,6 +155,20 @@ fn has_regained_access_from_earlier_trial(case: &Case<'_>) -> bool {
         }
     }
     false
+}
+
+/// Whether the node is in no batch, and gets back what it had before a killed run.
+fn returns_without_batch(case: &Case<'_>) -> bool {
+    let (name, group) = (case.node.name(), case.node.group());
+    let mut killed = case.unsuccessful().iter().filter(|run| run.exit.is_none());
+    !case.run.batches(group).iter().any(|batch| batch.contains(name))
+        && killed.any(|run| content_of(&run.nodes[name].before) == case.run.file.content(group))
+}
+
+/// Whether the node has got this access in a rollout that has stopped.
+fn is_replacement(case: &Case<'_>, access: Access) -> bool {
+    let mut stopped = case.unsuccessful().iter().filter(|run| run.has_stopped).map(|run| &run.nodes[case.node.name()]);
+    stopped.any(|node| !access_of(&node.before).contains(&access) && access_of(node.after()).contains(&access))
 }
 
 fn has_only_logins_left(case: &Case<'_>) -> bool {
