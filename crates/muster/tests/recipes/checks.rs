@@ -58,19 +58,6 @@ pub(super) fn assert_up_fails(sandbox: &Sandbox, message: &str) {
 }
 
 #[test]
-fn mistakes_in_rules_are_refused() {
-    let cases = [
-        ("check:", "together: [txet]\ncheck:", "did you mean `text`"),
-        ("it migrates the database", "true", "say why"),
-        ("source: check.sh", "timeout: 1m", "name a shell script"),
-    ];
-    for (right, wrong, message) in cases {
-        let refused = sandbox_with(&RECIPE.replace(right, wrong)).muster(&["validate"]).exits(65);
-        assert!(refused.stderr.contains(message), "{wrong}: {refused}");
-    }
-}
-
-#[test]
 fn a_validator_sees_all_new_files_at_their_paths() {
     require_nodes();
     let sandbox = sandbox_with(RECIPE);

@@ -2,6 +2,8 @@
 
 use muster_testkit::{Sandbox, program, require_nodes};
 
+use super::checks::assert_up_fails;
+
 const FEATURE: &str = r#"
 vars: { mode: { type: text, default: plain } }
 let:
@@ -61,6 +63,23 @@ fn kept(sandbox: &Sandbox, recipe: Option<&str>) -> Vec<String> {
 }
 
 #[test]
+fn a_unit_that_the_image_has_already_waits_for_its_configuration() {
+    require_nodes();
+    let recipe = "units: { systemd-user-sessions: }\ncloud_init: { runcmd: [test -e /srv/corrected] }\n";
+    let sandbox = sandbox_with(recipe).with_images();
+    describe(&sandbox, "recipe: app, image: debian-12");
+    assert_up_fails(&sandbox, "runcmd[0]");
+    let state = || {
+        shell(&sandbox, "systemctl restart systemd-user-sessions; systemctl show -P ActiveState systemd-user-sessions")
+    };
+    assert_eq!(state(), "inactive\n");
+
+    shell(&sandbox, "touch /srv/corrected");
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(state(), "active\n");
+}
+
+#[test]
 fn one_condition_switches_all_parts_of_a_feature() {
     require_nodes();
     let sandbox = sandbox_with(FEATURE);
@@ -76,26 +95,6 @@ fn one_condition_switches_all_parts_of_a_feature() {
 
     // The unit would fail its health check on a node without systemd.
     apply(&sandbox, "recipe: app");
-}
-
-#[test]
-fn mistakes_in_conditions_and_values_are_refused() {
-    let cases = [
-        ("when: is_public", "when: is_pubilc", "did you mean `is_public`"),
-        ("when: is_public", "description: pages", "when: backups"),
-        ("when: is_public", "when: '{{ vars.mode }}'", "no such variable"),
-        ("vars.mode ==", "node.name ==", "cannot be decided"),
-        ("source: text", "source: text, when: mode", "a second condition"),
-        ("unused:", "mode:", "both a variable"),
-        ("group.ports", "let.unused", "nothing uses this value"),
-        ("features:", "starts: ['ssh*']\nfeatures:", "not a unit"),
-    ];
-    for (right, wrong, message) in cases {
-        let sandbox = sandbox_with(&FEATURE.replace(right, wrong));
-        describe(&sandbox, "recipe: app");
-        let refused = sandbox.muster(&["validate"]).exits(65);
-        assert!(refused.stderr.contains(message), "{wrong}: {refused}");
-    }
 }
 
 #[test]

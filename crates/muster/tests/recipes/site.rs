@@ -48,27 +48,6 @@ fn the_plan_names_ports_without_a_login_unless_the_proxy_closes_them() {
 }
 
 #[test]
-fn settings_that_would_leave_a_port_open_or_an_alert_unsent_are_refused() {
-    let sandbox = new_sandbox();
-    let routes = |more: &str| format!("routes: [{}]", ROUTE.replace(" }", more));
-    for (vars, recipes, message) in [
-        (routes(" }"), "monitoring/server", "clients could bypass the route lab.example"),
-        (String::new(), GUARDED, "no route leads to `monitor`"),
-        (routes(", users: [eva] }"), GUARDED, "admits `eva`, which is no login"),
-        (routes(", users: [admin], login: false }"), GUARDED, "has `users`, but no login"),
-        (format!("routes: [{ROUTE}, {}]", ROUTE.to_lowercase()), GUARDED, "there are two routes for lab.example"),
-        (routes(" }") + ", logins: [{ name: eva, secret: eva }]", GUARDED, "the login `eva` needs one password"),
-        (String::new(), "monitoring/server, monitoring/alerts", "no alert would reach anybody"),
-        ("webhooks: [chat]".to_owned(), "monitoring/server, monitoring/alerts", "there is no secret `chat`"),
-        (String::new(), "monitoring/usage", "add `monitoring/node`"),
-        (String::new(), "galaxy/server] }\n  editor: { recipe: [galaxy/editor", "put `proxy/backend` before"),
-    ] {
-        write_monitor(&sandbox, &vars, recipes);
-        assert_says(&sandbox.muster(&["validate"]).exits(65), message);
-    }
-}
-
-#[test]
 fn galaxy_refuses_to_start_with_the_datasets_of_a_volume_but_without_their_database() {
     let sandbox = Sandbox::new(program!());
     let file = "cluster: lab\nprovider: qemu\ngroups: { galaxy: { recipe: galaxy/server } }\n\

@@ -44,22 +44,13 @@ pub(super) fn assert_says(output: &Output, words: &str) {
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn the_example_is_valid_unless_only_a_cloud_knows_its_sizes() {
     let sandbox = Sandbox::new(program!());
     assert!(GROUP.lines().count() <= 30);
     sandbox.write("cluster.yaml", GROUP);
     sandbox.muster(&["validate"]).success();
-    for (old, new, words) in [
-        ("production: true", "production: false", "needs the settings for production"),
-        ("state_folder: /srv/slurm", "state_folder: /var/jobs", "has to outlast the head"),
-        ("path: /opt/software", "path: /scratch/software", "overlap"),
-        ("uid: 2002", "uid: 2001", "both have the id 2001"),
-        ("mpi: true", "shared_home: true", "cannot be combined"),
-        ("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large", "has to know the size"),
-    ] {
-        sandbox.write("cluster.yaml", &GROUP.replace(old, new));
-        assert_says(&sandbox.muster(&["validate"]).exits(65), words);
-    }
+    sandbox.write("cluster.yaml", &GROUP.replace("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large"));
+    assert_says(&sandbox.muster(&["validate"]).exits(65), "has to know the size");
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod compile {
     mod layers;
     mod recipes;
     mod recovery;
+    mod refusals;
     mod relations;
     mod released;
     mod speed;
