@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use muster_http_api::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use muster_http_api::{ClientSettings, HttpClient, Request, Trust};
 use muster_testkit::{PATIENCE, wait_for};
 use serde_json::{Value, json};
 
@@ -60,14 +62,19 @@ fn each_route_takes_the_permission_that_the_document_names() {
         let path = path.replace("{name}", "nowhere").replace("{node}", "web-1").replace("{stream}", "stdout");
         path.replace("{ids}", "1").replace("{id}", "1")
     };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _context = runtime.enter();
+    let client =
+        HttpClient::new(ClientSettings { trust: Trust::Files(vec![authority.clone()]), ..ClientSettings::default() });
     let ask = |method: &str, path: &str, token: &str| {
-        let header = format!("Authorization: Bearer {}", token.trim());
-        let words = ["--cacert", utf8(&authority), "-X", &method.to_uppercase(), "-H", &header, "-m", "60", "-D", "-"];
-        curl(&words, &format!("https://{}{}", serving.address, fill(path)))
+        let url = format!("https://{}{}", serving.address, fill(path));
+        let mut request = Request::new(method.to_uppercase().parse().unwrap(), &url).unwrap();
+        request.headers.insert(AUTHORIZATION, format!("Bearer {}", token.trim()).parse().unwrap());
+        runtime.block_on(client.send(request)).unwrap()
     };
     let is_public = |path: &str| ["/health", "/api/v1/ca", "/api/v1/ca/renewed"].contains(&path);
     for (path, operations) in paths.iter().filter(|(path, _)| is_public(path)) {
-        assert_eq!((ask("get", path, "nobody").0.as_str(), &operations["get"]["security"]), ("200", &json!([])));
+        assert_eq!((ask("get", path, "nobody").status.as_u16(), &operations["get"]["security"]), (200, &json!([])));
     }
     let for_admins = [("ca-revoke", r#"{"ca":"none","certificates":["1"]}"#), ("transfer-cancel", r#"{"ids":["1"]}"#)];
     for (kind, body) in for_admins {
@@ -82,17 +89,24 @@ fn each_route_takes_the_permission_that_the_document_names() {
         for method in METHODS {
             let sandbox = format!("{method} {path}");
             let Some(operation) = operations.get(method) else {
-                assert_eq!(ask(method, path, &tokens[3]).0, "405", "{sandbox} is served, and not in the document");
+                assert_eq!(ask(method, path, &tokens[3]).status, 405, "{sandbox} is served, and not in the document");
                 continue;
             };
             let needed = needed(operation, &sandbox);
-            assert_eq!(ask(method, path, "nobody").0, "401", "{sandbox}");
+            assert_eq!(ask(method, path, "nobody").status, 401, "{sandbox}");
             for ((role, permissions), token) in ROLES.iter().zip(&tokens) {
-                let (status, body) = ask(method, path, token);
+                let answer = ask(method, path, token);
                 let is_refused = needed.is_some_and(|needed| !permissions.contains(&needed));
-                assert_eq!(status == "403", is_refused, "{sandbox} as {role}: {status} {body}");
+                assert_eq!(
+                    answer.status == 403,
+                    is_refused,
+                    "{sandbox} as {role}: {} {}",
+                    answer.status,
+                    answer.text()
+                );
                 let reported = needed.map(|needed| format!("scope=\"{needed}\"")).unwrap_or_default();
-                assert!(!is_refused || body.contains(&reported), "{sandbox}: {body}");
+                let challenge = answer.headers.get(WWW_AUTHENTICATE).map_or("", |value| value.to_str().unwrap());
+                assert!(!is_refused || challenge.contains(&reported), "{sandbox}: {challenge}");
             }
         }
     }
