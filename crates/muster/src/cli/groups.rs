@@ -84,10 +84,14 @@ pub(super) fn add(command: Command) -> Command {
     })
 }
 
+/// The index in `LISTED` of the command that has this name below this parent.
+pub(super) fn find(parent: &str, name: &str) -> Option<usize> {
+    placed().into_iter().find(|placed| (placed.parent, placed.name) == (parent, name)).map(|placed| placed.index)
+}
+
 /// `None` unless the command line names a command through its parent.
 pub(super) fn parse(matches: &ArgMatches) -> Option<Result<commands::Command, clap::Error>> {
     let (parent, matches) = matches.subcommand()?;
     let (name, matches) = matches.subcommand()?;
-    let found = placed().into_iter().find(|placed| (placed.parent, placed.name) == (parent, name))?;
-    Some(PARSERS[found.index](matches))
+    Some(PARSERS[find(parent, name)?](matches))
 }

@@ -5,6 +5,7 @@ pub(crate) mod documents;
 mod groups;
 mod help;
 pub(crate) mod multicall;
+mod single;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +24,12 @@ pub(crate) fn definition() -> clap::Command {
 }
 
 /// `arguments` begin with the name of the program.
-pub(crate) fn parse(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Cli, clap::Error> {
+pub(crate) fn parse(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Cli, clap::Error> {
+    let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+    single::parse(&arguments).map_or_else(|| parse_with_all_commands(&arguments), Ok)
+}
+
+fn parse_with_all_commands(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let matches = definition().try_get_matches_from(arguments)?;
     match groups::parse(&matches) {
         Some(command) => Ok(Cli { global: Global::from_arg_matches(&matches)?, command: Command::Listed(command?) }),

@@ -1,14 +1,39 @@
 //! Tests that released command lines keep their meaning, and that new spellings have the same.
 
-use super::{definition, parse};
+use std::ffi::OsString;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::{definition, parse, parse_with_all_commands, single};
 
 /// Each command and option of 9ac127e, in lines that it accepts. `-a|--all` stands for both spellings.
 const RELEASED: &str = include_str!("released_commands.txt");
 
-/// What the command gets.
+/// Options such as `--since 1h` read the clock.
+static TIME: LazyLock<Regex> = LazyLock::new(|| Regex::new("[0-9-]{10}T[0-9:.]+Z").unwrap());
+
+fn arguments(line: &str) -> Vec<OsString> {
+    ["muster"].into_iter().chain(line.split(' ')).map(OsString::from).collect()
+}
+
+/// What the command gets, which must not depend on how many commands the parser knows.
 fn meaning(line: &str) -> String {
-    let parsed = parse(["muster"].into_iter().chain(line.split(' ')));
-    format!("{:?}", parsed.unwrap_or_else(|error| panic!("{line}: {error}")))
+    let results = [parse(arguments(line)), parse_with_all_commands(&arguments(line))];
+    let [usual, whole] =
+        results.map(|parsed| format!("{:?}", parsed.unwrap_or_else(|error| panic!("{line}: {error}"))));
+    assert_eq!(TIME.replace_all(&usual, ""), TIME.replace_all(&whole, ""), "{line}");
+    usual
+}
+
+#[test]
+fn usual_lines_need_the_definition_of_only_one_command() {
+    for line in ["status --json", "setup-links /a", "gossip keys ls", "node ls -c lab", "node-init /a"] {
+        assert_eq!(format!("{:?}", single::parse(&arguments(line)).expect(line)), meaning(line));
+    }
+    for line in ["Status", "sta-tus", "status --help", "status --wrong", "node --json ls", "data --json transfer ls"] {
+        assert!(single::parse(&arguments(line)).is_none(), "{line}");
+    }
 }
 
 #[test]

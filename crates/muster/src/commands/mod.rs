@@ -92,8 +92,11 @@ use muster_console::context::CommandContext;
 
 use crate::declaration::{Execution, Run, Running, Section};
 
-/// A command as the help and the schemas show it.
+/// A command as the parser, the help and the schemas need it.
 pub(crate) struct Listed {
+    /// Its name in `Command`, such as `SetupLinks`.
+    pub(crate) variant: &'static str,
+    pub(crate) add_arguments: fn(clap::Command) -> clap::Command,
     pub(crate) section: Option<Section>,
     pub(crate) documents: &'static [&'static [DocumentType]],
 }
@@ -106,6 +109,8 @@ macro_rules! commands {
         }
 
         pub(crate) const LISTED: &[Listed] = &[$(Listed {
+            variant: stringify!($variant),
+            add_arguments: <$module::Args as clap::Args>::augment_args,
             section: $module::COMMAND.section,
             documents: $module::COMMAND.documents,
         },)+];
