@@ -104,7 +104,23 @@ impl Payload {
     }
 }
 
+/// The hash in `FILE.sha256`, if that has the same modification time as the file, and the file's size.
+fn prepared_hash(path: &Path) -> Option<(String, u64)> {
+    let prepared = path.with_added_extension("sha256");
+    let file = fs_err::metadata(path).ok()?;
+    let is_current = fs_err::metadata(&prepared).ok()?.modified().ok()? == file.modified().ok()?;
+    let digest = hex::decode(fs_err::read_to_string(prepared).ok()?.trim()).ok()?;
+    is_current.then(|| (hex::encode(digest), file.len()))
+}
+
 fn hash(path: &Path) -> std::io::Result<(String, u64)> {
+    // Tests would otherwise hash the large debug build hundreds of times.
+    if cfg!(debug_assertions)
+        && let Some(prepared) = prepared_hash(path)
+    {
+        return Ok(prepared);
+    }
+
     let mut file = fs_err::File::open(path)?;
     let mut context = digest::Context::new(&digest::SHA256);
     let mut buffer = vec![0; 1 << 20];

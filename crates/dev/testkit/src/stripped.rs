@@ -1,5 +1,6 @@
 //! Strips and compresses the program once for all tests that send it to other machines.
 
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -52,4 +53,17 @@ pub fn replace_program(from: &Path, program: &Path) {
 pub(crate) fn search_path(program: &Path) -> Option<String> {
     let folder = program.with_file_name("cached-gzip");
     folder.exists().then(|| format!("{}:{}", folder.display(), std::env::var("PATH").unwrap_or_default()))
+}
+
+/// For the debug build from `stripped`: an `openssl` for hosts that knows its hash.
+pub(crate) fn cached_openssl(program: &Path) -> Option<PathBuf> {
+    Some(program.with_added_extension("openssl")).filter(|path| path.exists() && program_of_soak().is_none())
+}
+
+/// Makes the links `program` and, if possible, `openssl`, which the scripts that set up hosts install.
+pub(crate) fn link_for_hosts(program: &Path, folder: &Path) {
+    symlink(program, folder.join("program")).expect("a link can be made");
+    if let Some(openssl) = cached_openssl(program) {
+        symlink(openssl, folder.join("openssl")).expect("a link can be made");
+    }
 }

@@ -82,7 +82,7 @@ fn recipes_follow_the_system_of_a_host() {
 
 #[test]
 fn a_volume_that_its_node_refuses_stops_up_and_is_named_by_plan_and_drift() {
-    let lab = Lab::on(SshHosts::new(1, 0));
+    let lab = Lab::new(1);
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
 

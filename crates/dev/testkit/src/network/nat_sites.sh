@@ -19,7 +19,8 @@ done
 for name in wg wg-quick wireguard-go nebula nebula-cert; do
     if [ -e "$tools/usr/bin/$name" ]; then cp "$tools/usr/bin/$name" "$layer/usr/local/bin"; fi
 done
-cp "$folder/program" "$layer/usr/local/lib/muster/muster"
+install -p "$folder/program" "$layer/usr/local/lib/muster/muster"
+if [ -e "$folder/openssl" ]; then install -D "$folder/openssl" "$layer/usr/local/bin/openssl"; fi
 { grep -v '^sshd:' /etc/passwd; echo 'sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin'; } >"$layer/etc/passwd"
 : >"$layer/root/.bashrc"; : >"$layer/root/.profile"; : >"$layer/etc/resolv.conf"
 echo '127.0.0.1 localhost' >"$layer/etc/hosts"

@@ -22,8 +22,9 @@ mkdir -p "$layer/etc/pam.d"; cp "$tools/etc/pam.d/sudo" "$layer/etc/pam.d"
 if [ -e "$tools/bin/tcsh" ]; then cp "$tools/bin/tcsh" "$layer/usr/bin"; fi
 if [ -e "$tools/bin/busybox" ]; then cp "$tools/bin/busybox" "$layer/usr/bin"; fi
 if [ -e "$folder/program" ]; then
-    mkdir -p "$layer/usr/local/lib/muster"; cp "$folder/program" "$layer/usr/local/lib/muster/muster"
+    install -Dp "$folder/program" "$layer/usr/local/lib/muster/muster"
 fi
+if [ -e "$folder/openssl" ]; then install -D "$folder/openssl" "$layer/usr/local/bin/openssl"; fi
 # Ends the first process of the host, which is then started again.
 printf '#!/bin/sh\nkill -TERM 1\n' >"$layer/usr/sbin/reboot"; chmod 755 "$layer/usr/sbin/reboot"
 

@@ -130,7 +130,7 @@ fn new_folder(program: Option<&Path>) -> TempDir {
     }
     fs_err::write(folder.path().join("password_hash"), PASSWORD_HASH).expect("a file can be written");
     if let Some(program) = program {
-        std::os::unix::fs::symlink(program, folder.path().join("program")).expect("a link can be made");
+        crate::stripped::link_for_hosts(program, folder.path());
     }
     folder
 }
