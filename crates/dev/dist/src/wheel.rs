@@ -101,17 +101,22 @@ fn entry_points(project: &toml::Value) -> Result<String> {
 
 /// Section 4.3 of PKWARE's description of the format.
 fn zip(entries: &[Entry], level: Compression) -> Result<Vec<u8>> {
+    /// Applies only without compression.
+    const DEFLATED_BYTES_MAX: usize = 1 << 20;
+
     let shorts = |values: &[u16]| values.iter().flat_map(|value| value.to_le_bytes()).collect::<Vec<u8>>();
     let longs = |values: &[u32]| values.iter().flat_map(|value| value.to_le_bytes()).collect::<Vec<u8>>();
     let (mut archive, mut directory) = (Vec::new(), Vec::new());
     for Entry { path, content, mode } in entries {
-        let (mut crc, mut encoder) = (Crc::new(), DeflateEncoder::new(Vec::new(), level));
+        let mut crc = Crc::new();
         crc.update(content);
-        encoder.write_all(content)?;
-        let packed = encoder.finish()?;
-        // Version 2.0, no flags, deflated, midnight; the sizes; no extra field.
+        // Even without compression, the encoder of a debug build needs many seconds for the program.
+        let is_stored = level == Compression::none() && content.len() > DEFLATED_BYTES_MAX;
+        let packed = if is_stored { content.clone() } else { deflate(content, level)? };
+        let method = if is_stored { 0 } else { 8 };
+        // Version 2.0, no flags, the method, midnight; the sizes; no extra field.
         let common = [
-            shorts(&[20, 0, 8, 0, DATE]),
+            shorts(&[20, 0, method, 0, DATE]),
             longs(&[crc.sum(), packed.len().try_into()?, content.len().try_into()?]),
             shorts(&[path.len().try_into()?, 0]),
         ]
@@ -123,6 +128,12 @@ fn zip(entries: &[Entry], level: Compression) -> Result<Vec<u8>> {
     }
     let (count, place) = (entries.len().try_into()?, longs(&[directory.len().try_into()?, archive.len().try_into()?]));
     Ok([&archive[..], &directory, b"PK\x05\x06", &shorts(&[0, 0, count, count]), &place, &[0; 2]].concat())
+}
+
+fn deflate(content: &[u8], level: Compression) -> Result<Vec<u8>> {
+    let mut encoder = DeflateEncoder::new(Vec::new(), level);
+    encoder.write_all(content)?;
+    Ok(encoder.finish()?)
 }
 
 #[cfg(test)]
