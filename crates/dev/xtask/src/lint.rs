@@ -17,7 +17,9 @@ pub(crate) fn format() -> Result<()> {
 }
 
 pub(crate) fn clippy() -> Result<()> {
-    let mut clippy = cargo(&["clippy", "--workspace", "--all-targets", "--features=muster/azblob,muster/gcs"]);
+    let mut clippy = cargo(&["clippy", "--workspace", "--features=muster/azblob,muster/gcs"]);
+    // `--all-targets` would check libraries without unit tests a second time, as benchmarks.
+    clippy.args(["--lib", "--bins", "--tests", "--examples"]);
     clippy.args(["--quiet", "--keep-going", "--", "-D", "warnings"]);
     run(clippy)
 }

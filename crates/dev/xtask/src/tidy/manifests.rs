@@ -29,6 +29,7 @@ pub(super) fn complaints(manifests: &[File], sources: &[File]) -> Result<Vec<Str
         let own = dependencies(&table);
         let folder = file.path.parent().unwrap_or(Path::new(""));
         complaints.extend(unused(&file.path, &own, &text_below(folder, sources)));
+        complaints.extend(disabled_tests(&file.path, &table, &text_below(&folder.join("src"), sources)));
         used.extend(own);
     }
     complaints.extend(declared.difference(&used).map(|name| format!("Cargo.toml: no crate uses `{name}`")));
@@ -55,6 +56,15 @@ fn lints(file: &File, table: &Table) -> Option<String> {
     let before = file.text.split("[lints").next().unwrap_or_default();
     let reason = before.trim_end().lines().next_back().is_some_and(|line| line.starts_with('#'));
     (!reason).then(|| format!("{path}: separate lints need a comment above them with the reason"))
+}
+
+/// `test = false` saves a second compilation of a library, but must not hide tests.
+fn disabled_tests(path: &Path, manifest: &Table, sources: &[&str]) -> Option<String> {
+    let is_enabled = manifest.get("lib")?.get("test")?.as_bool()?;
+    let has_tests =
+        sources.iter().any(|text| ["cfg(test)", "#[test]", "#[tokio::test"].iter().any(|mark| text.contains(mark)));
+    (has_tests && !is_enabled)
+        .then(|| format!("{}: the crate's unit tests never run; remove `test = false`", path.display()))
 }
 
 fn text_below<'a>(folder: &Path, sources: &'a [File]) -> Vec<&'a str> {
@@ -114,6 +124,13 @@ mod tests {
             found,
             ["crates/a/Cargo.toml: `z` is not used in the crate's sources", "Cargo.toml: no crate uses `y`"]
         );
+    }
+
+    #[test]
+    fn a_library_with_unit_tests_must_run_them() {
+        let manifest = [file("a/Cargo.toml", "[lib]\ntest = false\n[lints]\nworkspace = true\n")];
+        let count = |path| complaints(&manifest, &[file(path, "#[test]\nfn one() {}\n")]).unwrap().len();
+        assert_eq!([count("a/src/lib.rs"), count("a/tests/all.rs")], [1, 0]);
     }
 
     #[test]
