@@ -40,6 +40,14 @@ pub fn read(mut command: Command) -> Result<String> {
     String::from_utf8(output.stdout).with_context(|| format!("the output of {} is not text", describe(&command)))
 }
 
+/// Runs two jobs at the same time, and waits for both even if one fails.
+pub(crate) fn run_both(first: impl FnOnce() -> Result<()>, second: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    std::thread::scope(|scope| {
+        let second = scope.spawn(second);
+        first().and(second.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
 /// Runs a `cargo build` with JSON messages, and returns the path of the program with this name.
 pub fn executable(build: Command, name: &str) -> Result<PathBuf> {
     let messages = read(build)?;

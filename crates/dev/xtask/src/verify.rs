@@ -7,38 +7,40 @@ use clap::ValueEnum as _;
 
 use crate::out::{say, seconds};
 use crate::test::{self, Area};
-use crate::{generate, layers, lint, setup, tidy};
+use crate::{generate, layers, lint, setup, shell, tidy};
 
 /// A step: its name and function.
 type Step = (&'static str, fn() -> Result<()>);
 
-/// The tests include `tidy`.
-const CHECK: [Step; 4] = [
+const CHECK: [Step; 5] = [
     ("format", lint::format),
     ("layers", layers::check),
+    ("tidy", tidy::check),
     ("clippy", lint::clippy),
     ("tests", || test::run_areas(&[Area::Basic], false)),
 ];
 
-/// Fast checks come first.
-const LINT: [Step; 9] = [
-    ("setup", setup::for_lints),
+/// Each of these uses at most one processor, so they run beside clippy.
+const LIGHT_LINTS: [Step; 7] = [
     ("format", lint::format),
     ("layers", layers::check),
     ("tidy", tidy::check),
+    ("setup", setup::for_lints),
     ("shell", lint::shell),
     ("Python", lint::python),
     ("dependencies", lint::dependencies),
-    ("clippy", lint::clippy),
-    ("generated files and TypeScript", generate::check),
 ];
 
 pub(crate) fn check() -> Result<()> {
-    run_steps(&CHECK)
+    run_steps(Instant::now(), &CHECK)
 }
 
 pub(crate) fn lint() -> Result<()> {
-    run_steps(&LINT)
+    let start = Instant::now();
+    // A failure is shown at once, since clippy may need some more minutes.
+    let light = || run_steps(start, &LIGHT_LINTS).inspect_err(|error| say(&format!("{error:#}")));
+    shell::run_both(light, || run_steps(start, &[("clippy", lint::clippy)]))?;
+    run_steps(start, &[("generated files and TypeScript", generate::check)])
 }
 
 /// In CI no test may be skipped: otherwise some tests might run nowhere.
@@ -47,10 +49,9 @@ pub(crate) fn run() -> Result<()> {
     test::run_areas(Area::value_variants(), std::env::var("CI").is_ok_and(|value| value == "true"))
 }
 
-fn run_steps(steps: &[Step]) -> Result<()> {
-    let all = Instant::now();
+fn run_steps(start: Instant, steps: &[Step]) -> Result<()> {
     for (name, step) in steps {
-        say(&format!("== {name} (after {})", seconds(all.elapsed())));
+        say(&format!("== {name} (after {})", seconds(start.elapsed())));
         step().with_context(|| format!("the step `{name}` failed"))?;
     }
     Ok(())

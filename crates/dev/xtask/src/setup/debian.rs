@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::Missing;
+use super::{Missing, Stage};
 use crate::out::say;
 use crate::shell::{self, command};
 use crate::test::Area::{self, Clouds, Containers, Data, Formats, Gossip, Hosts, Metal, Nodes, Tasks, Vms, Web};
@@ -262,13 +262,14 @@ fn to_install(mut needs: Vec<&'static Need>) -> Option<Missing> {
         return None;
     }
     let lines: Vec<String> = needs.iter().map(|need| format!("\n  {}: {}", need.package, need.why)).collect();
-    Some(Missing::new(format!("with apt, on this machine:{}", lines.concat()), move || {
+    let missing = Missing::new(format!("with apt, on this machine:{}", lines.concat()), move || {
         install(&needs.iter().map(|need| need.package).collect::<Vec<_>>())?;
         match needs.iter().find(|need| !is_installed(need)) {
             Some(need) => bail!("{} is still missing after installing {}", need.program, need.package),
             None => Ok(()),
         }
-    }))
+    });
+    Some(missing.in_stage(Stage::System))
 }
 
 /// Debian's Python may lack the part that creates virtual environments.
@@ -289,7 +290,7 @@ fn to_unpack(need: &'static Need) -> Option<Missing> {
         }
         Ok(())
     };
-    (is_there("apt-get") && !is_unpacked).then(|| Missing::new(description, install))
+    (is_there("apt-get") && !is_unpacked).then(|| Missing::new(description, install).in_stage(Stage::Unpacked))
 }
 
 /// Nodes of tests see only the system's folders. Tools that only this program starts may be anywhere in `PATH`.

@@ -12,18 +12,33 @@ pub use self::limits::RaisedLimits;
 pub(crate) use self::tools::{DENY, LINTERS, NEXTEST, has_minio};
 use crate::out::say;
 use crate::test::Area;
-use crate::web;
+use crate::{shell, web};
 
 /// Something that is not installed yet.
 struct Missing {
     /// What it is, and where it goes.
     description: String,
-    install: Box<dyn FnOnce() -> Result<()>>,
+    install: Box<dyn FnOnce() -> Result<()> + Send>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Comes first, since it brings Python and npm.
+    System,
+    /// Packages of Debian, which share a folder and apt's lists.
+    Unpacked,
+    /// Runs beside `Unpacked`.
+    Tools,
 }
 
 impl Missing {
-    fn new(description: impl Into<String>, install: impl FnOnce() -> Result<()> + 'static) -> Self {
-        Self { description: description.into(), install: Box::new(install) }
+    fn new(description: impl Into<String>, install: impl FnOnce() -> Result<()> + Send + 'static) -> Self {
+        Self { description: description.into(), install: Box::new(install), stage: Stage::Tools }
+    }
+
+    fn in_stage(self, stage: Stage) -> Self {
+        Self { stage, ..self }
     }
 }
 
@@ -84,9 +99,14 @@ fn web_libraries() -> Option<Missing> {
         .then(|| Missing::new("with npm, in web/node_modules: libraries of the web interface", web::install))
 }
 
-fn install_all(missing: Vec<Missing>) -> Result<()> {
+fn install_all(mut missing: Vec<Missing>) -> Result<()> {
     for item in &missing {
         say(&format!("will install {}", item.description));
     }
-    missing.into_iter().try_for_each(|item| (item.install)())
+    let [system, unpacked, tools] = [Stage::System, Stage::Unpacked, Stage::Tools].map(|stage| {
+        let items: Vec<Missing> = missing.extract_if(.., |item| item.stage == stage).collect();
+        || items.into_iter().try_for_each(|item| (item.install)())
+    });
+    system()?;
+    shell::run_both(unpacked, tools)
 }

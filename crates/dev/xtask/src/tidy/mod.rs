@@ -49,11 +49,3 @@ fn read_if(is_wanted: impl Fn(&Path) -> bool) -> Result<Vec<File>> {
     let wanted = workspace::files()?.into_iter().filter(|path| is_wanted(path));
     wanted.map(|path| Ok(File { text: fs_err::read_to_string(workspace::root().join(&path))?, path })).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_project_is_tidy() {
-        super::check().unwrap_or_else(|error| panic!("{error}"));
-    }
-}
