@@ -91,6 +91,15 @@ cut_power() {
     kill -KILL "$first"
 }
 
+# The `nsenter` of a console may outlast the host for a moment.
+remove_cgroup() {
+    for _ in $(seq 300); do
+        if find "$cgroup" -type d -delete 2>/dev/null; then return; fi
+        sleep 0.1
+    done
+    find "$cgroup" -type d -delete
+}
+
 run_until_off() {
     trap 'rm "$place/on"' EXIT
     mkdir -p "$place/disk/$name" "$place/root"
@@ -107,7 +116,7 @@ run_until_off() {
         rm "$place/parent"
         # The link may have ended with the host's network already.
         ip link delete "$name" 2>/dev/null || true
-        find "$cgroup" -type d -delete
+        remove_cgroup
     done
     umount "$place/disk/$name"
 }
