@@ -5,7 +5,7 @@ config=files/etc/galaxy/galaxy.yml
 
 # setting SIDE NAME
 setting() { sed -n "s/^  $2: //p" "$1/$config"; }
-release() { grep -oh 'galaxy==[0-9]*\.[0-9]*' "$1/files/etc/muster/setup/pip-opt-galaxy" | sed 's/.*=//; q'; }
+release() { grep -oh 'galaxy==[0-9]*\.[0-9]*' "$1/files/opt/galaxy/requirements.txt" | sed 's/.*=//; q'; }
 
 check_database() {
   case $(setting "$MUSTER_NEW" database_connection) in

@@ -1,5 +1,6 @@
 //! Identifiers, names and quantities that all crates share. No I/O, few dependencies.
 
+pub mod host_facts;
 mod ids;
 mod kept;
 mod mac;
@@ -14,6 +15,7 @@ mod redacted;
 mod resource;
 pub mod shell;
 mod size;
+mod steps_version;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};
 pub use jiff::{SignedDuration, Timestamp};
@@ -32,3 +34,4 @@ pub use printable::{Lines, OneLine, is_obeyed_by_terminals};
 pub use redacted::Redacted;
 pub use resource::ResourceKind;
 pub use size::{ByteSize, ByteSizeError};
+pub use steps_version::StepsVersion;

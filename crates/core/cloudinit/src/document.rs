@@ -6,10 +6,10 @@ use muster_doc::{Diagnostic, SourceMap, Tree};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::fingerprint;
 use crate::keys;
 use crate::read;
-use crate::step::{Followed, Step, StepId, StepKind};
+use crate::scripted;
+use crate::{Followed, Step, StepHash, StepId, StepKind};
 
 /// Maximum number of steps in a document.
 pub const STEPS_MAX: usize = 2_000;
@@ -20,8 +20,12 @@ pub struct CloudConfig {
     pub steps: Vec<Step>,
     /// Whether the node undoes what the previous document had and this one lacks.
     pub prunes: bool,
+    /// Whether it has the list `muster.steps`, which agents before 0.5 refuse.
+    pub is_versioned: bool,
     /// Unknown keys and keys without effect; spans point into the parsed text.
     pub warnings: Vec<Diagnostic>,
+    /// The steps that the text has as generated scripts, each with the hash that an agent before 0.5 gives it.
+    pub scripted: BTreeMap<StepId, StepHash>,
 }
 
 impl CloudConfig {
@@ -54,6 +58,7 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
         drafts = read::steps(&mut fields, tree);
     }
     let prunes = present(tree, "muster").is_some_and(|own| fields.flag(own, "prune", false));
+    let is_versioned = present(tree, "muster").is_some_and(|own| present(own, "version").is_some());
     if drafts.len() > STEPS_MAX {
         fields.too_many(tree, drafts.len(), STEPS_MAX);
     }
@@ -63,7 +68,17 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
     if !errors.is_empty() {
         return Err(errors.into_iter().chain(warnings).collect());
     }
-    Ok(CloudConfig { steps: finish(drafts), prunes, warnings })
+    let mut document = CloudConfig { steps: finish(drafts), prunes, is_versioned, warnings, scripted: BTreeMap::new() };
+    scripted::recognise(&mut document, tree.span);
+    Ok(document)
+}
+
+/// Reads one entry of `muster.steps` by itself. `None` if it has a mistake.
+pub fn read_step(entry: &Tree) -> Option<Step> {
+    let mut fields = Fields::default();
+    let draft = read::list::entry(&mut fields, entry)?;
+    let is_valid = !fields.into_diagnostics().iter().any(Diagnostic::is_error);
+    finish(vec![draft]).pop().filter(|_| is_valid)
 }
 
 fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
@@ -71,11 +86,8 @@ fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
     let mut taken = BTreeSet::new();
     let mut steps: Vec<Step> = Vec::with_capacity(drafts.len());
     for Draft { name, mut kind, class, undo } in drafts {
-        if let StepKind::Reload(reload) = &mut kind {
-            let watched = steps.iter().filter(|step| reload.watches(&step.kind));
-            reload.watched = watched.map(|step| step.hash.clone()).collect();
-        }
-        let hash = fingerprint::of(&kind);
+        kind.link(&steps);
+        let hash = kind.declared().hash();
         let id = StepId(unique(&name, &mut taken));
         steps.push(Step { id, hash, kind, class, undo });
     }

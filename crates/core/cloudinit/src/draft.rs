@@ -1,6 +1,6 @@
 //! Defines a step as it is while its document is still being read.
 
-use crate::step::{Class, StepKind};
+use crate::{Class, StepKind};
 
 /// A step before its name is made unique and its neighbours are known.
 #[derive(Debug)]

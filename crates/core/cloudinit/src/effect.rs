@@ -7,17 +7,10 @@ use std::fmt;
 
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
-use crate::step::{FileStep, Lock, Owner, Password, Secret, Step, StepKind, User};
+use crate::access;
+use crate::step::Step;
 
-/// A recipe starts each of its systemd units with a script of the unit's name in this folder.
-const UNIT_SCRIPTS: &str = "/etc/muster/units/";
-/// A script in this folder runs when it leaves the document.
-const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
-/// The group that stores a volume has the file `NAME.exports` with this prefix, even without clients.
-const VOLUME_EXPORTS: &str = "/etc/exports.d/muster-";
-const UNIT_FILES: &str = "/etc/systemd/system/";
 /// The paths of files that restrict access begin with one of these.
 const RESTRICTIONS: [&str; 11] = [
     "/etc/firewalld/",
@@ -32,6 +25,9 @@ const RESTRICTIONS: [&str; 11] = [
     "/etc/ssh/sshd_config",
     "/etc/ufw/",
 ];
+
+/// The items of a step, each with the `value` of its effect.
+pub(crate) type Items = Vec<(Item, Option<String>)>;
 
 /// A thing on a node. It stays the same item after an edit, unless its step cannot apply that edit completely.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -88,6 +84,17 @@ pub enum Item {
     /// A TCP port that answers without a login.
     Port(u16),
     Volume(String),
+    /// Whether a unit that stays on the node runs, and is enabled or masked.
+    UnitState(String),
+    /// The files that a step of this kind has installed in a folder.
+    Software {
+        kind: String,
+        folder: String,
+    },
+    /// The processes that the step with this id has left running.
+    Processes(String),
+    /// The step with this id has failed when it ran for the removal of its files.
+    FailedReload(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -141,23 +148,22 @@ impl Item {
     }
 
     pub fn removal_interrupts_work(&self) -> bool {
-        matches!(self, Self::Unit(_) | Self::Mount(_))
+        matches!(self, Self::Unit(_) | Self::Mount(_) | Self::Software { .. })
             || self.is_command()
             || matches!(self, Self::Setting { field: AccountField::Homedir, .. })
             || self.is_list_of_rights()
     }
 
-    /// Whether it is, or is a part of, a file of sudo rules, SSH keys or NFS exports.
+    /// Whether it is, or is a part of, a file of sudo rules, SSH keys, logins or NFS exports.
     pub fn is_list_of_rights(&self) -> bool {
-        matches!(self, Self::File(path) | Self::Addition { path, .. }
-            if path.starts_with("/etc/sudoers") || path.starts_with("/etc/exports") || path.contains("authorized_keys"))
+        matches!(self, Self::File(path) | Self::Addition { path, .. } if access::lists_rights(path))
     }
 
     /// Whether it may be a restriction.
     pub fn removal_opens_access(&self) -> bool {
         match self {
             // A file that returns may have been deleted because it gave access.
-            Self::Mode(_) | Self::MountFlags(_) | Self::Absence(_) => true,
+            Self::Mode(_) | Self::MountFlags(_) | Self::Absence(_) | Self::UnitState(_) => true,
             Self::Setting { field, .. } => {
                 !matches!(field, AccountField::PrimaryGroup | AccountField::Gecos | AccountField::Homedir)
             }
@@ -175,6 +181,7 @@ impl Item {
             Self::Mode(path) | Self::Owner { path, .. } => {
                 wanted.iter().any(|item| matches!(item, Self::Owner { path: other, .. } if other == path))
             }
+            Self::Processes(id) | Self::FailedReload(id) => !wanted.contains(&Self::Reload(id.clone())),
             Self::MountFlags(point) => wanted.contains(&Self::Mount(point.clone())),
             Self::Creation { user, .. } | Self::FirstPassword { user, .. } => {
                 wanted.contains(&Self::User(user.clone()))
@@ -212,61 +219,20 @@ impl fmt::Display for Item {
             Self::Timezone => f.write_str("timezone"),
             Self::HostsEntry => f.write_str("manage_etc_hosts"),
             Self::Command(hash) => write!(f, "command:{hash:.8}"),
-            Self::Reload(id) => f.write_str(&id.replace('[', ":").replace(']', "")),
+            Self::Reload(id) | Self::FailedReload(id) => f.write_str(&id.replace('[', ":").replace(']', "")),
             Self::Volume(name) => write!(f, "volume:{name}"),
+            Self::UnitState(name) => write!(f, "unit_state:{name}"),
+            Self::Software { kind, folder } => write!(f, "{kind}:{folder}"),
+            Self::Processes(id) => write!(f, "processes:{}", Self::Reload(id.clone())),
             Self::Port(port) => write!(f, "port:{port}"),
         }
-    }
-}
-
-impl FileStep {
-    /// The systemd unit that this file defines or starts.
-    pub fn unit(&self) -> Option<String> {
-        let started = self.path.strip_prefix(UNIT_SCRIPTS).map(|name| format!("{name}.service"));
-        let name = started.or_else(|| self.path.strip_prefix(UNIT_FILES).map(str::to_owned))?;
-        let runs = matches!(name.rsplit('.').next(), Some("service" | "socket" | "timer" | "path"));
-        (runs && !self.append && !name.contains('/') && !name.contains("@.")).then_some(name)
-    }
-
-    /// The volume whose exports it lists.
-    pub fn volume(&self) -> Option<&str> {
-        self.path.strip_prefix(VOLUME_EXPORTS)?.strip_suffix(".exports")
-    }
-
-    /// Whether it is the script with which a recipe starts a unit.
-    pub fn starts_unit(&self) -> bool {
-        self.path.starts_with(UNIT_SCRIPTS)
     }
 }
 
 impl Step {
     /// Keys, sudo rules and memberships are not among them; see [`crate::grants`].
     pub fn effects(&self) -> Vec<Effect> {
-        let items = match &self.kind {
-            StepKind::File(file) => of_file(file),
-            StepKind::Mount(mount) if mount.filesystem == "swap" => vec![(Item::Mount(mount.device.clone()), None)],
-            StepKind::Mount(mount) => vec![(Item::Mount(format!("/{}", mount.point.trim_matches('/'))), None)],
-            StepKind::Absent(path) => vec![(Item::Absence(path.clone()), None)],
-            StepKind::AuthorizedKeys(keys) => vec![(Item::KeysFile(keys.user.clone()), None)],
-            StepKind::Hostname(host) => vec![(Item::Hostname { has_file: host.create_file }, Some(host.name.clone()))],
-            StepKind::Password(Password { user, secret: Secret::Hashed(hash), only_first: true, .. }) => {
-                let sha256 = hex::encode(Sha256::digest(hash.expose()));
-                vec![(Item::FirstPassword { user: user.clone(), sha256 }, None)]
-            }
-            StepKind::EtcHosts(_) => vec![(Item::HostsEntry, None)],
-            StepKind::Timezone(_) => vec![(Item::Timezone, None), (Item::File("/etc/timezone".to_owned()), None)],
-            StepKind::Group(group) => vec![(Item::Group(group.name.clone()), None)],
-            StepKind::User(user) => of_user(user),
-            StepKind::Password(password) if password.secret != Secret::Keep || password.lock == Lock::Locked => {
-                vec![(Item::Setting { user: password.user.clone(), field: AccountField::Password }, None)]
-            }
-            StepKind::Packages(list) => {
-                list.packages.iter().map(|package| (Item::Package(package.name.clone()), None)).collect()
-            }
-            StepKind::Command(_) => vec![(Item::Command(self.hash.to_string()), self.undo.clone())],
-            StepKind::Reload(_) => vec![(Item::Reload(self.id.to_string()), self.undo.clone())],
-            _ => Vec::new(),
-        };
+        let items = self.kind.declared().items(self);
         let effect = |(item, value): (Item, Option<String>)| Effect {
             item,
             step: self.id.to_string(),
@@ -279,50 +245,4 @@ impl Step {
 /// Everything that these steps want on a node.
 pub fn items(steps: &[Step]) -> BTreeSet<Item> {
     steps.iter().flat_map(Step::effects).map(|effect| effect.item).collect()
-}
-
-fn of_file(file: &FileStep) -> Vec<(Item, Option<String>)> {
-    let path = file.path.clone();
-    let content = if file.append {
-        Item::Addition { path: path.clone(), sha256: hex::encode(Sha256::digest(&file.content)) }
-    } else {
-        Item::File(path.clone())
-    };
-    let mut items = vec![content];
-    items.extend(file.mode.map(|_| Item::Mode(path.clone())));
-    let Owner { user, group } = file.owner.clone().unwrap_or(Owner { user: None, group: None });
-    items.push(Item::Owner { path: path.clone(), user, group });
-    items.extend(file.unit().map(Item::Unit));
-    items.extend(file.volume().map(|name| Item::Volume(name.to_owned())));
-
-    let script = path.strip_prefix(REMOVAL_SCRIPTS).map(|name| {
-        (Item::Reload(format!("on_remove[{name}]")), Some(String::from_utf8_lossy(&file.content).into_owned()))
-    });
-    items.into_iter().map(|item| (item, None)).chain(script).collect()
-}
-
-fn of_user(user: &User) -> Vec<(Item, Option<String>)> {
-    let home = user.home.clone().unwrap_or_else(|| format!("/home/{}", user.name));
-    let mut items = vec![(Item::User(user.name.clone()), None)];
-    items.extend(user.create_home.then(|| (Item::Home(home), Some(user.name.clone()))));
-    items.extend(user.groups.iter().chain(&user.primary_group).map(|group| (Item::Group(group.clone()), None)));
-    items.extend((!user.ssh_authorized_keys.is_empty()).then(|| (Item::KeysFile(user.name.clone()), None)));
-
-    let [shell, group] = [&user.default_shell, &user.primary_group].map(|value| value.as_deref().unwrap_or_default());
-    let gid = user.group_ids.get(&user.name).filter(|gid| Some(**gid) != user.uid).map(|gid| format!(" {gid}"));
-    let gid = gid.unwrap_or_default();
-    let others = format!("{} {} {shell} {group}{gid}", user.system, user.user_group);
-    items.push((Item::Creation { user: user.name.clone(), uid: user.uid, others }, None));
-
-    let settings = [
-        (AccountField::PrimaryGroup, user.primary_group.clone()),
-        (AccountField::Gecos, user.gecos.clone()),
-        (AccountField::Homedir, user.home.clone()),
-        (AccountField::Shell, user.shell.clone()),
-        (AccountField::Inactive, user.inactive_days.map(|days| days.to_string())),
-        (AccountField::Expiredate, user.expires_day.map(|day| day.to_string())),
-    ];
-    let given = settings.into_iter().filter(|(_, value)| value.is_some());
-    items.extend(given.map(|(field, value)| (Item::Setting { user: user.name.clone(), field }, value)));
-    items
 }

@@ -126,6 +126,26 @@ impl Fields {
         }
     }
 
+    /// A text, or a list of texts with one in each line. Empty if the key is missing.
+    pub(crate) fn lines(&mut self, map: &Tree, key: &str) -> String {
+        present(map, key).map(|tree| self.texts(tree, &format!("`{key}`"), false).join("\n")).unwrap_or_default()
+    }
+
+    /// The value of the word at this key, in any letter case. The first choice is the default.
+    pub(crate) fn choice<T: Copy>(&mut self, map: &Tree, key: &str, choices: &[(&str, T)]) -> T {
+        let Some((tree, word)) = present(map, key).zip(self.optional_text(map, key)) else { return choices[0].1 };
+        let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
+        if chosen.is_none() {
+            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+            self.unsuitable(
+                tree,
+                format!("`{key}` cannot be `{word}`"),
+                &format!("write one of: {}", names.join(", ")),
+            );
+        }
+        chosen.unwrap_or(&choices[0]).1
+    }
+
     /// Warns about keys that are not in `known`; those in `not_done` are cloud-init keys without effect here.
     pub(crate) fn unknown_keys(&mut self, entries: &[(Key, Tree)], what: &str, known: &[&str], not_done: &[&str]) {
         for (key, _) in entries {

@@ -1,6 +1,7 @@
 //! Turns cloud-config documents into ordered steps for a node, and determines what a changed document requires.
 //! Pure: nothing here touches a machine.
 
+mod access;
 mod append;
 mod diff;
 mod document;
@@ -8,27 +9,45 @@ mod draft;
 mod effect;
 mod fields;
 mod fingerprint;
-mod grants;
 mod keys;
+pub mod kinds;
 mod merge_applied;
 mod message;
 mod read;
+pub mod scripted;
 mod step;
 mod userdata;
 mod withheld;
 
+pub use access::grants::{Grant, GrantKind, ended_passwords, ends_access, grants, keys_of, losing_access, revoked};
 pub use append::{find_addition, place_addition};
 pub use diff::{Change, Commands, align, diff};
-pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document};
+pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document, read_step};
 pub use effect::{AccountField, Effect, Item, items};
-pub use grants::{Grant, GrantKind, ended_passwords, ends_access, grants, keys_of, losing_access, revoked};
 pub use keys::supported_keys;
+pub use kinds::absent::Absent;
+pub use kinds::command::{Command, Section};
+pub use kinds::file::{FileStep, Followed, Owner};
+pub use kinds::mount::Mount;
+pub use kinds::reload::Reload;
+pub use kinds::software::archive::Archive;
+pub use kinds::software::packages::{Package, Packages, UpdateIndex, Upgrade};
+pub use kinds::software::pip::Pip;
+pub use kinds::software::repository::{Repository, SigningKey};
+pub use kinds::system::etc_hosts::EtcHosts;
+pub use kinds::system::final_message::FinalMessage;
+pub use kinds::system::hostname::Hostname;
+pub use kinds::system::power_state::{PowerMode, PowerState};
+pub use kinds::system::timezone::Timezone;
+pub use kinds::unit::{Unit, UnitState, defined_unit, full_unit_name};
+pub use kinds::users::authorized_keys::AuthorizedKeys;
+pub use kinds::users::group::Group;
+pub use kinds::users::password::{Lock, Password, Secret};
+pub use kinds::users::user::User;
+pub use kinds::{Execution, Purpose, Reaction, StepKind, Watcher};
 pub use merge_applied::with_past;
 pub use message::expand_message;
 pub use read::plain_path;
-pub use step::{
-    AuthorizedKeys, Class, Command, EtcHosts, FileStep, Followed, Group, Hostname, Lock, Mount, Owner, Package,
-    Packages, Password, PowerMode, PowerState, Reload, Secret, Section, Step, StepHash, StepId, StepKind, User,
-};
+pub use step::{Class, Step, StepHash, StepId};
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
 pub use withheld::{Barred, Withheld};

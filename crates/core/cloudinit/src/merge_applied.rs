@@ -4,7 +4,7 @@ use muster_doc::{Node, Tree};
 
 use crate::diff::{Commands, align};
 use crate::document::CloudConfig;
-use crate::step::{Class, Section};
+use crate::{Class, Section};
 
 const RERUN: Class = Class::Once { rerun: true };
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_doc::{Span, Spanned, Tree};
 use muster_types::DataKind;
 
-use crate::model::{AccessSpec, DataSpec, HookKind, HookSpec, Recipe, Role, SecretSpec, SharedFolder, Step, StepKind};
+use crate::model::{AccessSpec, DataSpec, HookKind, HookSpec, Recipe, Role, SecretSpec, SharedFolder, Step};
 use crate::schema::Var;
 
 /// Why a role cannot be selected.
@@ -120,10 +120,7 @@ impl<'r> Function<'r> {
             steps.push(step);
         }
         // Units keep the order in which they are written.
-        steps.sort_by_key(|step| match step.kind {
-            StepKind::Unit { .. } => StepKind::Unit { reloads: false },
-            kind => kind,
-        });
+        steps.sort_by_key(|step| step.kind);
         steps
     }
 

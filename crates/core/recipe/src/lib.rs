@@ -16,5 +16,5 @@ pub use model::{
     SecretSpec, SharedFolder, Step, StepKind, Together,
 };
 pub use schema::{Pattern, Schema, Var, VarKind};
-pub use scripts::{FIXED_PLACES, HOLD_FILE, SETUP_FOLDER, Script};
+pub use scripts::{FIXED_PLACES, StepForm};
 pub use systems::{Support, SupportedSystems, System, Systems};

@@ -201,14 +201,16 @@ pub struct SharedFolder {
     pub when: Option<Spanned<String>>,
 }
 
-/// An entry of a recipe that becomes a script on the nodes.
+/// An entry of a recipe that becomes a step or a script on the nodes.
 #[derive(Debug, Clone)]
 pub struct Step {
     pub kind: StepKind,
     /// Its key in the recipe: a name or a path.
     pub name: Spanned<String>,
-    /// Shell commands, which may be a template. For a unit, those that run before it is started.
+    /// Shell commands, which may be a template. Typed steps have `settings` instead.
     pub commands: String,
+    /// Keys and values for its entry in `muster.steps`. The values may be templates.
+    pub settings: Vec<(&'static str, String)>,
     /// The files whose changes restart a unit.
     pub files: Vec<Tree>,
     pub timeout: Duration,
@@ -225,10 +227,7 @@ pub enum StepKind {
     Archive,
     Pip,
     Disk,
-    /// `reloads`: whether a running unit is reloaded instead of restarted.
-    Unit {
-        reloads: bool,
-    },
+    Unit,
     Once,
     Publish,
 }
@@ -241,7 +240,7 @@ impl StepKind {
             Self::Archive => "archives",
             Self::Pip => "pip",
             Self::Disk => "disks",
-            Self::Unit { .. } => "units",
+            Self::Unit => "units",
             Self::Once => "once",
             Self::Publish => "publish",
         }

@@ -108,6 +108,12 @@ fn cloud_config() -> Entries {
             ("command", line.clone().example("systemctl restart app")),
             ("timeout", timeout()),
             ("undo", undo.clone()),
+            (
+                "on_remove",
+                text("`skip` if it must not run when it leaves together with its files")
+                    .defaults_to("run")
+                    .example("skip"),
+            ),
             ("irreversible", irreversible),
         ]),
     );

@@ -112,6 +112,9 @@ pub struct NodeFacts {
     /// The device file of each GPU of NVIDIA or AMD that has a driver.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gpus: Vec<String>,
+    /// The newest version of steps that its agent reads.
+    #[serde(default = "muster_types::StepsVersion::with_scripts")]
+    pub steps_version: muster_types::StepsVersion,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -295,6 +298,8 @@ pub enum CheckKind {
     Url { url: String },
     /// A command that exits 0.
     Command { command: Vec<String> },
+    /// A systemd unit is active. Agents before version 0.5 do not know this kind.
+    Unit { name: String },
     /// A login to a database that uses `MySQL`'s protocol.
     Mysql(MysqlLogin),
 }

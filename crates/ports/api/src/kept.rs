@@ -64,6 +64,9 @@ pub struct Origins {
     pub open_ports: BTreeMap<u16, String>,
     /// Whether the machine holds protected data.
     pub is_protected: bool,
+    /// Whether a revert or rollback returns the node to this document.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_earlier: bool,
     /// The hash of the last document that the owner has recorded for the node.
     pub recorded: Option<String>,
     /// The items whose removal the approved plan names.

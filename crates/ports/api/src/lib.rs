@@ -41,7 +41,10 @@ pub use membership::{
     SuspicionReport, TagsRequest, View,
 };
 pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
-pub use preview::{EarlierAddition, PREVIEW, Preview, PreviewRequest, StepRefusal};
+pub use preview::{
+    Difference, EarlierAddition, FoundFile, Notice, OBSERVE, ObserveRequest, Observed, PREVIEW, Preview,
+    PreviewRequest, StepRefusal,
+};
 pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus, WorkerState};

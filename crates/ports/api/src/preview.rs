@@ -11,6 +11,10 @@ use crate::{AgentRoute, Kept, Origins, Removal};
 pub const PREVIEW: AgentRoute<PreviewRequest, Preview> =
     AgentRoute::post("the preview of a configuration", "/v1/config/preview");
 
+/// Changes nothing on the node. Agents before version 0.5 do not have this route.
+pub const OBSERVE: AgentRoute<ObserveRequest, Observed> =
+    AgentRoute::post("its differences from a configuration", "/v1/config/observe");
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PreviewRequest {
     pub document: Redacted<String>,
@@ -35,6 +39,7 @@ pub struct Preview {
     /// The users whose keys would leave a home that other nodes may see.
     pub shared_homes: Vec<String>,
     pub refusals: Vec<StepRefusal>,
+    pub notices: Vec<Notice>,
     /// The text that each appending step would look for and replace, by the id of the step.
     pub additions: BTreeMap<String, EarlierAddition>,
 }
@@ -53,4 +58,59 @@ pub struct EarlierAddition {
     pub content: Redacted<Vec<u8>>,
     /// Its position in the file when it was last seen.
     pub offset: Option<usize>,
+}
+
+/// A consequence of a step that the file does not show, and that every plan names.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Notice {
+    /// Such as `package:nginx`.
+    pub item: String,
+    /// What happens, as text for people.
+    pub effect: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ObserveRequest {
+    /// The node compares itself with the steps of this document.
+    pub document: Option<Redacted<String>>,
+    /// The node reads these files.
+    pub paths: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Observed {
+    /// What each step would change, by its id.
+    pub steps: BTreeMap<String, Vec<Difference>>,
+    /// What would change because access ends.
+    pub revocations: Vec<Difference>,
+    /// One entry for each path of the request.
+    pub files: Vec<Option<FoundFile>>,
+}
+
+/// One thing that a step would change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The file, folder or unit that it concerns.
+    pub path: String,
+    /// For people: `new user anna`.
+    pub text: String,
+}
+
+impl Difference {
+    pub fn new(path: impl Into<String>, text: impl Into<String>) -> Self {
+        Self { path: path.into(), text: text.into() }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundFile {
+    pub mode: u32,
+    /// User and group, each by name and by number.
+    pub owner: [(String, String); 2],
+    /// In base64. Of a larger file, it has one byte more than `BYTES_MAX`.
+    pub content: Redacted<String>,
+}
+
+impl FoundFile {
+    pub const BYTES_MAX: usize = 256 << 10;
 }

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use muster_provider::{MachineBatch, ProviderError};
 use muster_ssh::install::Programs;
 use muster_ssh::{Problem, Session, SshError, Target};
+use muster_types::host_facts::{self, Examined, HostFacts as _, PackageManager};
 use muster_types::shell::quote;
 
 use crate::addresses::Addresses;
@@ -19,19 +20,16 @@ use crate::record::Record;
 /// Less than callers wait for all checks, so that a host that hangs does not hide the conflicts of others.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Prints the kernel's name and the processor architecture, the packages in `$wanted` that are missing and cannot be installed, the
-/// time, and the name of the distribution.
-const INSPECT_SCRIPT: &str = r#"uname -sm
-has() { command -v "$1" >/dev/null 2>&1; }
-set -f; printf lacks:
-has apt-get || has dnf || has yum || for name in $wanted; do
+/// Prints the kernel's name and the processor architecture, and the time.
+const INSPECT_SCRIPT: &str = "uname -sm; date +%s";
+
+/// Prints the packages in `$wanted` that are missing, on a host that cannot install any.
+const LACKING_SCRIPT: &str = r#"set -f
+for name in $wanted; do
   name=${name%%=*}
   { grep -A3 -xF "Package: $name" /var/lib/dpkg/status | grep -q '^Status:.* installed$' || grep -qxF "P:$name" /lib/apk/db/installed ||
-    rpm --query --quiet --whatprovides "$name"; } 2>/dev/null || printf ' %s' "$name"
-done; echo
-date +%s
-if [ -r /etc/os-release ]; then . /etc/os-release; fi
-echo "${PRETTY_NAME:-an unknown system}""#;
+    rpm --query --quiet --whatprovides "$name"; } 2>/dev/null || echo "$name"
+done"#;
 
 /// The maximum difference to this machine's clock. Certificates allow for an hour between two nodes.
 const CLOCK_MAX: Duration = Duration::from_mins(20);
@@ -124,19 +122,24 @@ async fn check_system(session: &Session, programs: &Programs, wanted: &BTreeSet<
     if session.is_by_password() {
         session.public_key().await?;
     }
-    let names: Vec<&str> = wanted.iter().map(String::as_str).collect();
-    let text = session.run(&format!("wanted={}\n{INSPECT_SCRIPT}", quote(&names.join(" ")))).await?.text()?;
+    let text = session.run(&format!("{INSPECT_SCRIPT}\n{}", host_facts::script())).await?.text()?;
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let [machine, packages, time, system] = lines[..] else {
+    let [machine, time, ..] = lines[..] else {
         return Err(SshError::new(session.target(), Problem::Failed, text).into());
     };
     if let Err(reason) = programs.for_machine(machine).await {
         return Err(SshError::new(session.target(), Problem::Architecture, reason).into());
     }
-    let lacking: Vec<&str> = packages.split_whitespace().skip(1).collect();
-    if !lacking.is_empty() {
-        let detail = format!("{system}: {}", lacking.join(", "));
-        return Err(SshError::new(session.target(), Problem::Packages, detail).into());
+    let facts = Examined::parse(&text);
+    if !wanted.is_empty() && matches!(facts.package_manager(), None | Some(PackageManager::Rpm)) {
+        let names: Vec<&str> = wanted.iter().map(String::as_str).collect();
+        let lacking = session.run(&format!("wanted={}\n{LACKING_SCRIPT}", quote(&names.join(" ")))).await?.text()?;
+        let lacking: Vec<&str> = lacking.split_whitespace().collect();
+        if !lacking.is_empty() {
+            let system = facts.release("PRETTY_NAME").unwrap_or_else(|| "an unknown system".to_owned());
+            let detail = format!("{system}: {}", lacking.join(", "));
+            return Err(SshError::new(session.target(), Problem::Packages, detail).into());
+        }
     }
     if let Some(detail) = time.parse().ok().and_then(wrong_clock) {
         return Err(SshError::new(session.target(), Problem::Clock, detail).into());

@@ -170,7 +170,7 @@ impl<'a> RecipeContent<'a> {
             steps: function
                 .steps()
                 .into_iter()
-                .map(|step| RecipeStep { kind: step.kind.key(), name: &step.name.value })
+                .map(|step| RecipeStep { kind: step.kind.key(), name: step.name.value.trim_end_matches(".service") })
                 .collect(),
             hooks: hooks(function)
                 .into_iter()

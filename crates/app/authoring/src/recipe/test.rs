@@ -371,13 +371,14 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Kills `muster up` when the first reload of a node has started, or when it ends.
+    /// Kills `muster up` when the first unit or reload of a node has started, or when it ends.
     async fn interrupted_up(&self) -> std::io::Result<()> {
         self.context.reporter.notice(&format!("{}: muster up, which is killed", self.cluster));
         let mut up = self.spawn(self.command(&["--jsonl", "up", &self.file]).stderr(Stdio::null()))?;
         if let Some(stdout) = up.stdout.take() {
             let mut events = BufReader::new(stdout).lines();
-            while events.next_line().await?.is_some_and(|event| !event.contains("\"reload[")) {}
+            let is_service = |event: &str| event.contains("\"reload[") || event.contains("\"units[");
+            while events.next_line().await?.is_some_and(|event| !is_service(&event)) {}
         }
         up.kill().await
     }

@@ -8,7 +8,7 @@ use super::users::{UserDraft, is_account_name};
 use super::{files, host_keys, passwords, users};
 use crate::draft::Draft;
 use crate::fields::{Fields, plain_truth, present};
-use crate::step::{AuthorizedKeys, Group, Reload, StepKind};
+use crate::{AuthorizedKeys, Group, Reload, StepKind};
 
 /// Groups first, then users with their passwords, then separate keys and passwords.
 pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
@@ -165,7 +165,13 @@ pub(crate) fn ssh_reload(before: &[Draft]) -> Option<Draft> {
         _ => None,
     });
     let files: BTreeSet<String> = files.collect();
-    let kind =
-        Reload { files: files.into_iter().collect(), text: SSH_RELOAD.to_owned(), timeout: None, watched: Vec::new() };
+    // sshd is reloaded whenever one of its files is undone.
+    let kind = Reload {
+        files: files.into_iter().collect(),
+        text: SSH_RELOAD.to_owned(),
+        timeout: None,
+        watched: Vec::new(),
+        runs_on_removal: false,
+    };
     (!kind.files.is_empty()).then(|| Draft::once("ssh_reload", StepKind::Reload(kind), true))
 }

@@ -8,7 +8,7 @@ use muster_types::shell::quote;
 
 use crate::draft::Draft;
 use crate::fields::{Fields, is_split_text, present};
-use crate::step::{Command, Section, StepKind};
+use crate::{Command, Section, StepKind};
 
 const KEYS: &[&str] = &["command", "rerun", "timeout", "undo"];
 

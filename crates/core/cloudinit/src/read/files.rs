@@ -9,7 +9,7 @@ use muster_doc::{Node, Style, Tree, codes};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::step::{FileStep, Followed, Owner, StepKind};
+use crate::{FileStep, Followed, Owner, StepKind};
 
 /// Size limit of a decoded file.
 const CONTENT_BYTES_MAX: u64 = 8 << 20;

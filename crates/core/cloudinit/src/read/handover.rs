@@ -6,7 +6,7 @@ use muster_doc::{Tree, codes, emit};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::step::{FileStep, Followed, Reload, StepKind};
+use crate::{FileStep, Followed, Reload, StepKind};
 
 /// In the order in which cloud-init runs them.
 const MODULES: [&str; 3] = ["puppet", "chef", "salt_minion"];
@@ -27,7 +27,13 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
             followed: Followed::No,
         };
         drafts.push(Draft::converge(format!("{module}[settings]"), StepKind::File(file)));
-        let run = Reload { files: vec![path], text: command(module), timeout: None, watched: Vec::new() };
+        let run = Reload {
+            files: vec![path],
+            text: command(module),
+            timeout: None,
+            watched: Vec::new(),
+            runs_on_removal: false,
+        };
         drafts.push(Draft::once(module, StepKind::Reload(run), true));
     }
     drafts

@@ -1,25 +1,27 @@
 //! Reads the keys of a cloud-config into steps, in the order in which cloud-init applies them.
 
+mod absent;
 mod accounts;
 mod commands;
 mod files;
 mod handover;
 mod host_keys;
+pub(crate) mod list;
 mod packages;
 mod passwords;
 mod system;
 mod users;
-mod vendor;
 
 use std::path::Path;
 
 use muster_doc::Tree;
 
+pub(crate) use commands::shell;
 pub use files::plain_path;
 
 use crate::draft::Draft;
 use crate::fields::Fields;
-use crate::step::{Section, StepKind};
+use crate::{Section, StepKind};
 
 /// The mappings of cloud-init below the top level, each with its supported keys.
 pub(crate) const NESTED_KEYS: [(&str, &[&str]); 6] = [
@@ -47,12 +49,11 @@ pub(crate) fn steps(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     drafts.extend(system::timezone(fields, tree));
     drafts.extend(packages::read(fields, tree));
     drafts.extend(deferred);
-    drafts.extend(vendor::absent(fields, tree, &drafts));
+    drafts.extend(absent::read(fields, tree, &drafts));
     drafts.extend(handover::read(fields, tree));
     drafts.extend(commands::read(fields, tree, Section::Run));
     drafts.extend(accounts::ssh_reload(&drafts));
-    let reloads = vendor::reloads(fields, tree, &drafts);
-    drafts.extend(reloads);
+    drafts.extend(list::read(fields, tree, &drafts));
     drafts.extend(system::final_message(fields, tree));
     drafts.extend(system::power_state(fields, tree));
     drafts

@@ -4,7 +4,7 @@ use muster_doc::{Node, Tree, lookalike};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::step::{Package, Packages, StepKind};
+use crate::{Package, Packages, StepKind, UpdateIndex, Upgrade};
 
 pub(super) const MANAGERS: &[&str] = &["apt"];
 
@@ -25,9 +25,9 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     }
     let mut drafts = Vec::new();
     if upgrade {
-        drafts.push(Draft::once("package_upgrade", StepKind::Upgrade, true));
+        drafts.push(Draft::once("package_upgrade", StepKind::Upgrade(Upgrade), true));
     } else if update && packages.is_empty() {
-        drafts.push(Draft::once("package_update", StepKind::UpdateIndex, true));
+        drafts.push(Draft::once("package_update", StepKind::UpdateIndex(UpdateIndex), true));
     }
     if !packages.is_empty() {
         drafts.push(Draft::converge("packages", StepKind::Packages(Packages { packages })));

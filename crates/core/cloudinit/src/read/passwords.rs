@@ -6,7 +6,7 @@ use muster_types::Redacted;
 use super::users::is_account_name;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::step::{Lock, Password, Secret, StepKind};
+use crate::{Lock, Password, Secret, StepKind};
 
 pub(super) const KEYS: &[&str] = &["expire", "list", "users"];
 pub(super) const USER_KEYS: &[&str] = &["name", "password", "type"];

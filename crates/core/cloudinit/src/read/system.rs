@@ -6,7 +6,7 @@ use super::commands::shell;
 use crate::draft::Draft;
 use crate::fields::is_field;
 use crate::fields::{Fields, plain_truth, present};
-use crate::step::{EtcHosts, Hostname, Mount, PowerMode, PowerState, StepKind};
+use crate::{EtcHosts, FinalMessage, Hostname, Mount, PowerMode, PowerState, StepKind, Timezone};
 
 pub(super) const POWER_STATE_KEYS: &[&str] = &["mode", "delay", "message", "timeout", "condition"];
 
@@ -158,7 +158,7 @@ pub(crate) fn timezone(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
         fields.unsuitable(place, format!("`{zone}` is not a time zone"), "use one such as Europe/Budapest or UTC");
         return None;
     }
-    Some(Draft::converge("timezone", StepKind::Timezone(zone)))
+    Some(Draft::converge("timezone", StepKind::Timezone(Timezone(zone))))
 }
 
 pub(crate) fn final_message(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
@@ -168,7 +168,7 @@ pub(crate) fn final_message(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
         Some((first, rest)) if first.starts_with("## template:") || first.starts_with("##template:") => rest.to_owned(),
         _ => message,
     };
-    Some(Draft::once("final_message", StepKind::FinalMessage(message), true))
+    Some(Draft::once("final_message", StepKind::FinalMessage(FinalMessage(message)), true))
 }
 
 pub(crate) fn power_state(fields: &mut Fields, tree: &Tree) -> Option<Draft> {

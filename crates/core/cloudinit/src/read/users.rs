@@ -6,7 +6,7 @@ use muster_types::Redacted;
 use super::accounts::ssh_keys;
 use super::system::field;
 use crate::fields::{Fields, plain_truth, present};
-use crate::step::{Lock, Password, Secret, User};
+use crate::{Lock, Password, Secret, User};
 
 const NAME_BYTES_MAX: usize = 32;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::files::lines_of;
 use super::{Access, Entry};
-use crate::step::{FileStep, StepKind};
+use crate::access::lines_of;
+use crate::{FileStep, StepKind};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Barred {

@@ -3,7 +3,6 @@
 //! Nodes store these types, so later versions must be able to read them.
 
 mod barred;
-mod files;
 mod replacements;
 
 use std::collections::BTreeSet;
@@ -11,12 +10,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::barred::Barred;
-use self::files::{add_line, is_required, lines_of};
 use self::replacements::Replacements;
+use crate::access::grants::{GrantKind, ended_passwords, revoked};
+use crate::access::{self, Access, Entry, add_line, is_required, lines_of};
 use crate::document::CloudConfig;
-use crate::fingerprint;
-use crate::grants::{GrantKind, ended_passwords, revoked};
-use crate::step::{FileStep, Lock, Step, StepKind, User};
+use crate::{FileStep, Lock, Step, StepKind, User};
 
 /// The access that earlier documents must not give again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,85 +23,10 @@ pub struct Withheld {
     replacements: Replacements,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Entry {
-    /// `None` if a line of a file does not name a single user.
-    user: Option<String>,
-    access: Access,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Access {
-    Key(String),
-    Sudo(String),
-    Membership(String),
-    PrimaryGroup(String),
-    /// The hash of the step that sets the password.
-    Password(String),
-    KeyInFile {
-        path: String,
-        line: String,
-    },
-    SudoInFile {
-        path: String,
-        line: String,
-    },
-    /// A line of an htpasswd file.
-    Login {
-        path: String,
-        line: String,
-    },
-    Export {
-        path: String,
-        line: String,
-    },
-    /// The edit adds this line to the revoked keys of sshd.
-    RevokedKey {
-        path: String,
-        line: String,
-    },
-    /// The edit locks the password.
-    Lock,
-    /// The edit lets the account expire on this day.
-    Expiry(i64),
-    /// The edit gives the account this shell, which refuses log-ins.
-    Shell(String),
-    /// The edit removes an account that expires on its removal.
-    Account,
-}
-
-impl Entry {
-    fn of(user: &str, access: Access) -> Self {
-        Self { user: Some(user.to_owned()), access }
-    }
-
-    /// Whether this line of a file gives access.
-    fn is_right(&self) -> bool {
-        !matches!(self.access, Access::RevokedKey { .. })
-    }
-
-    fn path(&self) -> Option<&str> {
-        match &self.access {
-            Access::KeyInFile { path, .. }
-            | Access::SudoInFile { path, .. }
-            | Access::Login { path, .. }
-            | Access::Export { path, .. }
-            | Access::RevokedKey { path, .. } => Some(path),
-            _ => None,
-        }
-    }
-}
-
 impl Withheld {
     /// The access that the `old` steps give, and the `new` ones end. `prunes` is that of the new document.
     pub fn between(old: &[Step], new: &[Step], prunes: bool) -> Self {
-        let is_managed = |path: &str| {
-            new.iter().any(|step| match &step.kind {
-                StepKind::File(FileStep { path: other, .. }) | StepKind::Absent(other) => other == path,
-                _ => false,
-            })
-        };
+        let is_managed = |path: &str| new.iter().filter_map(Step::file).any(|other| other == path);
         let old_rights = rights(old);
         let new_rights = rights(new);
         let mut ended = &old_rights - &new_rights;
@@ -183,7 +106,7 @@ impl Withheld {
             let before = step.kind.clone();
             let stays = self.restrict_step(step);
             if !stays || step.kind != before {
-                step.hash = fingerprint::of(&step.kind);
+                step.hash = step.kind.declared().hash();
                 changed.push(step.id.to_string());
             }
             stays
@@ -275,54 +198,15 @@ impl Withheld {
     }
 }
 
-/// What the steps allow, apart from passwords.
+/// What the steps allow, apart from passwords and whole accounts.
 fn rights(steps: &[Step]) -> BTreeSet<Entry> {
-    let mut rights = BTreeSet::new();
-    for step in steps {
-        match &step.kind {
-            StepKind::User(user) => {
-                let keys = user.ssh_authorized_keys.iter().cloned().map(Access::Key);
-                let rules = user.sudo.iter().cloned().map(Access::Sudo);
-                let groups = user.groups.iter().cloned().map(Access::Membership);
-                let all = keys.chain(rules).chain(groups).chain(user.primary_group.clone().map(Access::PrimaryGroup));
-                rights.extend(all.map(|access| Entry::of(&user.name, access)));
-            }
-            StepKind::Group(group) => {
-                rights.extend(group.members.iter().map(|user| Entry::of(user, Access::Membership(group.name.clone()))));
-            }
-            StepKind::AuthorizedKeys(keys) => {
-                rights.extend(keys.keys.iter().map(|key| Entry::of(&keys.user, Access::Key(key.clone()))));
-            }
-            StepKind::File(file) => {
-                rights.extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(Entry::is_right)));
-            }
-            _ => {}
-        }
-    }
-    rights
+    let all = access::of(steps).filter(Entry::is_right);
+    all.filter(|entry| !matches!(entry.access, Access::Password(_) | Access::Account)).collect()
 }
 
 /// The settings by which the steps close accounts.
 fn restrictions(steps: &[Step]) -> BTreeSet<Entry> {
-    let mut restrictions = BTreeSet::new();
-    for step in steps {
-        match &step.kind {
-            StepKind::User(user) => {
-                let shell = user.shell.clone().filter(|shell| shell.ends_with("/nologin") || shell.ends_with("/false"));
-                let all = shell.map(Access::Shell).into_iter().chain(user.expires_day.map(Access::Expiry));
-                restrictions.extend(all.map(|access| Entry::of(&user.name, access)));
-            }
-            StepKind::Password(password) if password.lock == Lock::Locked => {
-                restrictions.insert(Entry::of(&password.user, Access::Lock));
-            }
-            StepKind::File(file) => {
-                restrictions
-                    .extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(|it| !it.is_right())));
-            }
-            _ => {}
-        }
-    }
-    restrictions
+    access::of(steps).filter(|entry| !entry.is_right()).collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::mem::discriminant;
 use serde::{Deserialize, Serialize};
 
 use super::{Access, Entry, Withheld, rights};
-use crate::step::{Lock, Password, Secret, Step, StepKind};
+use crate::{Lock, Password, Secret, Step, StepKind};
 
 const SUDO_GROUPS: [&str; 3] = ["admin", "sudo", "wheel"];
 

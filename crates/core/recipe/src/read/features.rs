@@ -52,7 +52,7 @@ pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts
         starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),
         files,
         reload: parts::reload(map, out),
-        steps: steps::of_kind(StepKind::Unit { reloads: false }, map, texts, out),
+        steps: steps::of_kind(StepKind::Unit, map, texts, out),
         ..Role::default()
     }
 }

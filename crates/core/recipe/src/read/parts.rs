@@ -98,6 +98,7 @@ pub(super) fn reload(map: &mut MapReader<'_>, out: &mut Findings) -> Option<Tree
         }
         let _: Option<String> = map.required("command", "write the command that makes the service load the files", out);
         let _: Option<Tree> = map.optional("timeout", out);
+        let _: Option<Tree> = map.optional("on_remove", out);
         super::changes::irreversible(&mut map, out);
         map.finish(out);
     }

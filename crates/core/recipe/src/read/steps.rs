@@ -1,7 +1,8 @@
-//! Reads the keys of a recipe that become scripts: software from other sources, disks, units, `once` and `publish`.
+//! Reads the keys of a recipe that become steps or scripts: software from other sources, disks, units, `once` and `publish`.
 
 use std::time::Duration;
 
+use muster_cloudinit::full_unit_name;
 use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Key, Node, Spanned, Tree, codes};
 
@@ -47,21 +48,31 @@ fn named(kind: StepKind, name: Spanned<String>, out: &mut Findings) -> Option<St
     } else {
         (is_word(&name.value), "use at most 50 letters, digits, dots, dashes and underscores")
     };
-    if !fits || name.value.len() > NAME_BYTES_MAX {
+    // The reader of typed steps checks the names of units.
+    if kind != StepKind::Unit && (!fits || name.value.len() > NAME_BYTES_MAX) {
         let message = format!("`{}` cannot be an entry of `{}`", name.value, kind.key());
         out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(name.span, "not allowed"));
         return None;
     }
     let timeout = if kind.installs() { INSTALL_TIMEOUT } else { HOOK_TIMEOUT };
-    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout, irreversible: None, when: None })
+    Some(Step {
+        kind,
+        name,
+        commands: String::new(),
+        settings: Vec::new(),
+        files: Vec::new(),
+        timeout,
+        irreversible: None,
+        when: None,
+    })
 }
 
 fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Option<Step> {
-    let name = if matches!(kind, StepKind::Unit { .. }) { key.text.trim_end_matches(".service") } else { &key.text };
-    let mut step = named(kind, Spanned { value: name.to_owned(), span: key.span }, out)?;
+    let name = if kind == StepKind::Unit { full_unit_name(&key.text) } else { key.text.clone() };
+    let mut step = named(kind, Spanned { value: name, span: key.span }, out)?;
     if kind == StepKind::Pip {
-        let requirements = lines(Some(Field::new(name, tree)), out);
-        return Some(Step { commands: scripts::pip(name, &requirements), ..step });
+        let requirements = lines(Some(Field::new(&key.text, tree)), out);
+        return Some(Step { settings: vec![("requirements", requirements)], ..step });
     }
     let what = format!("`{}` of `{}`", key.text, kind.key());
     let nothing = Tree { node: Node::Map(Vec::new()), span: key.span };
@@ -70,44 +81,49 @@ fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mu
     if kind != StepKind::Publish {
         step.irreversible = super::changes::irreversible(&mut map, out);
     }
-    let commands = match kind {
-        StepKind::Repository => repository(name, &mut map, texts, out),
-        StepKind::Archive => archive(name, &mut map, out),
-        StepKind::Unit { .. } => {
-            let files = map.field("files").map(|field| field.tree);
-            step.files =
-                files.map(|files| files.as_seq().map_or(vec![files.clone()], <[_]>::to_vec)).unwrap_or_default();
-            let choices = [("restart", false), ("reload", true)];
-            let reloads = map.field("on_change").and_then(|field| field.choice(&choices, out));
-            step.kind = StepKind::Unit { reloads: reloads.unwrap_or(false) };
-            Some(text(map.field("before"), out).unwrap_or_default())
-        }
-        _ => required(&mut map, "command", "write a shell command", out),
+    let step = match kind {
+        StepKind::Repository => repository(step, &mut map, texts, out),
+        StepKind::Archive => archive(step, &mut map, out),
+        StepKind::Unit => Some(unit(step, &mut map, out)),
+        _ => required(&mut map, "command", "write a shell command", out).map(|commands| Step { commands, ..step }),
     };
     map.finish(out);
-    Some(Step { commands: commands?, ..step })
+    step
 }
 
-fn repository(name: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Option<String> {
+fn unit(mut step: Step, map: &mut MapReader<'_>, out: &mut Findings) -> Step {
+    let files = map.field("files").map(|field| field.tree);
+    step.files = files.map(|files| files.as_seq().map_or(vec![files.clone()], <[_]>::to_vec)).unwrap_or_default();
+
+    let choices = [("restart", "restart"), ("reload", "reload")];
+    let on_change = map.field("on_change").and_then(|field| field.choice(&choices, out));
+    step.settings.extend(on_change.map(|word| ("on_change", word.to_owned())));
+    for key in ["state", "before"] {
+        step.settings.extend(text(map.field(key), out).map(|value| (key, value)));
+    }
+    step
+}
+
+fn repository(step: Step, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Option<Step> {
     let hint = "write what follows `deb` in a sources.list, as in `source: https://example.org/debian stable main`";
     let source = required(map, "source", hint, out);
     let key = required(map, "key", "name the repository's signing key: a file of the recipe, or an https URL", out);
     let packages = lines(map.field("packages"), out);
     let key = key?;
     let key = if key.starts_with("https://") {
-        scripts::SigningKey::Url(key)
+        ("key_url", key)
     } else {
         let file = texts.scalar(&Spanned { value: key, span: map.get("key")?.span }, out)?;
-        scripts::SigningKey::Text(file.as_str()?.to_owned())
+        ("key", file.as_str()?.to_owned())
     };
-    Some(scripts::repository(name, &source?, &key, &packages))
+    Some(Step { settings: vec![("source", source?), key, ("packages", packages)], ..step })
 }
 
-fn archive(folder: &str, map: &mut MapReader<'_>, out: &mut Findings) -> Option<String> {
+fn archive(step: Step, map: &mut MapReader<'_>, out: &mut Findings) -> Option<Step> {
     let url = required(map, "url", "write the address of a tar archive", out);
     let sha256 = required(map, "sha256", "write the archive's hash, as `sha256sum` prints it", out);
     let strip: u16 = map.optional("strip", out).unwrap_or_default();
-    Some(scripts::archive(folder, &url?, &sha256?, strip))
+    Some(Step { settings: vec![("url", url?), ("sha256", sha256?), ("strip", strip.to_string())], ..step })
 }
 
 /// A text that may be a template.

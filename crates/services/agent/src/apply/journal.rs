@@ -29,6 +29,9 @@ pub(super) struct StepDetails {
     /// A command of the document has changed the result of this step since, so it is not restored.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) adjusted: bool,
+    /// The same for single paths of a step that installs many, in sorted order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) adjusted_paths: Vec<String>,
     /// The command ran for an earlier document, and no document with it has succeeded.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) provisional: bool,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_cloudinit::StepKind;
+use muster_cloudinit::Execution;
 use muster_stdx::Backoff;
 
 use crate::apply::step_runner::Worker;
@@ -37,8 +37,7 @@ impl Worker {
 
     fn installs(&self, id: &str) -> bool {
         let step = self.document.steps.iter().find(|step| step.id.as_str() == id);
-        let kind = step.map(|step| &step.kind);
-        matches!(kind, Some(StepKind::Packages(_) | StepKind::UpdateIndex | StepKind::Upgrade))
+        step.is_some_and(|step| matches!(step.execution(), Execution::PackageManager(_)))
     }
 }
 

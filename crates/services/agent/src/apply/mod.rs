@@ -169,7 +169,8 @@ impl Shared {
         };
         let run = self.lock().run.clone();
         let old = run.as_ref().map(|run| run.steps()).unwrap_or_default();
-        let list = list.after(&Transition { old, facts: &facts, new, carried: &carried, origins });
+        let list =
+            list.after(&Transition { machine: &self.machine, old, facts: &facts, new, carried: &carried, origins });
         Ok((carried, list))
     }
 
@@ -228,6 +229,9 @@ impl Applier {
         let earlier = text.as_deref().and_then(|text| parse_document(text).ok()).unwrap_or_default();
         if let Err(error) = steps::undo::record_earlier_steps(&shared.machine, &earlier.steps) {
             tracing::error!(error = error.one_line(), "cannot record the changes of an earlier version");
+        }
+        if let Err(error) = shared.journal(|journal| steps::scripted::adopt(&shared.machine, journal, &earlier)) {
+            tracing::error!(error = error.one_line(), "cannot record the units and the software of an earlier version");
         }
         if let Some(text) = text {
             shared.import_grants(&text);
@@ -428,7 +432,7 @@ impl Shared {
 fn settle_running(journal: &mut Journal, config: &ApplierConfig) -> io::Result<()> {
     let running = journal.facts().running.clone();
     for started in running.into_iter().filter(|started| started.boot != config.boot_id) {
-        let is_command = ["bootcmd[", "runcmd[", "reload["].iter().any(|list| started.id.starts_with(list));
+        let is_command = ["bootcmd[", "runcmd[", "reload[", "units["].iter().any(|list| started.id.starts_with(list));
         if is_command && config.rebooted_from_inside {
             journal.done(Done {
                 id: started.id,

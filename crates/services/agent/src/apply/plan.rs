@@ -1,5 +1,7 @@
 //! Compares a new document with the steps that are already done on this node.
 
+use muster_cloudinit::items;
+use muster_cloudinit::scripted::{has_two_ids, is_generated};
 use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
@@ -13,10 +15,12 @@ use super::steps::undo::digest;
 pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &List) -> Result<Vec<Done>, ApplyRefusal> {
     let is_matched_by_id = |step: &&Step| !matches!(step.kind, StepKind::Command(_)) && addition(step).is_none();
     let states = new.steps.iter().filter(is_matched_by_id);
-    let mut carried: Vec<Done> = states
-        .filter_map(|step| facts.done.get(step.id.as_str()))
-        .map(|done| Done { carried: true, ..done.clone() })
-        .collect();
+    let record_of = |step: &Step| {
+        let by_hash = || facts.done.values().find(|done| done.hash == step.hash.as_str());
+        let done = facts.done.get(step.id.as_str()).or_else(|| has_two_ids(step).then(by_hash)?)?;
+        Some(Done { id: step.id.to_string(), carried: true, ..done.clone() })
+    };
+    let mut carried: Vec<Done> = states.filter_map(record_of).collect();
     carried.extend(carry_additions(facts, new, removed));
     let mut misfits = Vec::new();
     for section in [Section::Boot, Section::Run] {
@@ -63,7 +67,7 @@ pub(super) fn carry_back(
             }
             StepKind::Command(_) if step.undo.is_some() => removed.has(&Item::Command(step.hash.to_string())),
             StepKind::Command(_) => step.class == Class::Once { rerun: false },
-            StepKind::PowerState(_) | StepKind::Upgrade | StepKind::UpdateIndex => true,
+            StepKind::PowerState(_) | StepKind::Upgrade(_) | StepKind::UpdateIndex(_) => true,
             _ => continue,
         };
         let mut known = facts.done.values().chain(done.iter().filter(|_| has_lasted));
@@ -138,18 +142,26 @@ pub(super) fn notes(facts: &Facts, new: &CloudConfig) -> Vec<Started> {
 }
 
 /// Messages about steps that were done on the node but are no longer in the document.
-pub(super) fn left_over(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Vec<String> {
-    let gone = old.iter().filter(|slot| slot.command.is_none() && new.step(&slot.id).is_none());
-    gone.filter(|slot| facts.done.contains_key(&slot.id) && !slot.rerun && !new.prunes)
-        .filter_map(|slot| {
-            let kept = match slot.id.split_once('[').map_or(slot.id.as_str(), |(key, _)| key) {
-                "users" if slot.id.ends_with(']') => "the account and its home are kept",
+pub(super) fn left_over(facts: &Facts, old: &[Step], new: &CloudConfig) -> Vec<String> {
+    let wanted = items(&new.steps);
+    let is_converted = |step: &Step| {
+        step.file().is_some_and(|path| is_generated(path))
+            || has_two_ids(step) && step.effects().iter().any(|effect| wanted.contains(&effect.item))
+    };
+    let gone = old
+        .iter()
+        .filter(|step| step.class == Class::Converge && new.step(step.id.as_str()).is_none() && !is_converted(step));
+    gone.map(|step| step.id.as_str())
+        .filter(|id| facts.done.contains_key(*id) && !new.prunes)
+        .filter_map(|id| {
+            let kept = match id.split_once('[').map_or(id, |(key, _)| key) {
+                "users" if id.ends_with(']') => "the account and its home are kept",
                 "groups" => "the group is kept",
                 // They only give access, which is revoked.
                 "users" | "chpasswd" | "ssh_authorized_keys" => return None,
                 _ => "its result is kept",
             };
-            Some(format!("{} is no longer in the document; {kept}", slot.id))
+            Some(format!("{id} is no longer in the document; {kept}"))
         })
         .collect()
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use muster_api::{Origins, Preview, PreviewRequest, Removal, StepRefusal};
-use muster_cloudinit::{Class, Grant, Item, Section, Step, StepKind, keys_of, parse_document};
+use muster_api::{Difference, ObserveRequest, Observed, Origins, Preview, PreviewRequest, Removal, StepRefusal};
+use muster_cloudinit::{Absent, Class, Grant, Item, Section, Step, StepKind, keys_of, parse_document};
 use muster_stdx::chain;
+use muster_types::Redacted;
 
 use super::journal::Done;
 use super::removal::removal;
@@ -14,7 +15,15 @@ use super::request::blocking;
 use super::step_runner::Mode;
 use super::{Applier, ApplyRefusal, Shared, plan, steps};
 
+/// The most differences that are named for one step.
+const DIFFERENCES_MAX: usize = 100;
+
 impl Applier {
+    pub async fn observe(&self, request: ObserveRequest) -> Result<Observed, ApplyRefusal> {
+        let shared = Arc::clone(&self.shared);
+        blocking(move || shared.observe(&request)).await?
+    }
+
     pub async fn preview(&self, request: PreviewRequest) -> Result<Preview, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
         blocking(move || shared.preview(request.document.expose(), &request.origins)).await?
@@ -22,6 +31,36 @@ impl Applier {
 }
 
 impl Shared {
+    fn observe(&self, request: &ObserveRequest) -> Result<Observed, ApplyRefusal> {
+        let machine = self.machine.without_cache();
+        let failed = |error: steps::StepError| ApplyRefusal::Journal(std::io::Error::other(error));
+        let files = request.paths.iter().map(|path| steps::kinds::file::found::read(&machine, path));
+        let mut observed = Observed { files: files.collect::<Result<_, _>>().map_err(failed)?, ..Observed::default() };
+        let Some(text) = request.document.as_ref().map(Redacted::expose) else { return Ok(observed) };
+        let document = parse_document(text)
+            .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
+
+        let shown = |name: &str, observation: steps::kinds::Observation| {
+            let mut differences = observation
+                .unwrap_or_else(|error| vec![Difference::new(name, format!("not compared: {}", chain(&error)))]);
+            let more = differences.split_off(differences.len().min(DIFFERENCES_MAX)).len();
+            differences.extend((more > 0).then(|| Difference::new(name, format!("has {more} more differences"))));
+            differences
+        };
+        let ended_passwords = self.ended_password_steps(&document.steps);
+        let done = self.facts(|facts| facts.done.clone());
+        let memos: BTreeMap<&str, _> = done.values().map(|done| (done.hash.as_str(), &done.memo)).collect();
+        for step in &document.steps {
+            let id = step.id.as_str();
+            let memo = memos.get(step.hash.as_str()).copied().filter(|_| !ended_passwords.contains(&id));
+            observed.steps.insert(id.to_owned(), shown(id, steps::observe(&machine, &step.kind, memo)));
+        }
+        for grant in self.grants().ending(&document.steps).map_err(failed)? {
+            observed.revocations.extend(shown(&grant.user, steps::kinds::users::observe_revocation(&machine, &grant)));
+        }
+        Ok(observed)
+    }
+
     fn preview(&self, text: &str, origins: &Origins) -> Result<Preview, ApplyRefusal> {
         let document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
@@ -44,10 +83,12 @@ impl Shared {
                 continue;
             }
 
+            let forecast = steps::kinds::of(&step.kind).forecast(&machine);
+            preview.notices.extend(forecast.notices);
             // A repair that fails on one node must not keep other nodes from their changes.
             if done.is_none()
                 && !preview.removals.iter().any(|removal| may_make_room(removal, step))
-                && let Some(error) = steps::refusal(&machine, step, &running)
+                && let Some(error) = steps::refusal(forecast.obstacles, step, &running)
             {
                 let message = format!("{}: {}", step.id, chain(&error));
                 let is_mount_in_use = matches!(error, steps::StepError::MountInUse { .. });
@@ -60,7 +101,7 @@ impl Shared {
             {
                 preview.additions.insert(step.id.to_string(), addition);
             }
-            if let StepKind::Absent(path) = &step.kind {
+            if let StepKind::Absent(Absent(path)) = &step.kind {
                 note_deletion(&mut preview, path, steps::undo::is_present(&machine.inside(path)).unwrap_or(false));
             }
             let runs_once = step.class == Class::Once { rerun: false }
@@ -73,12 +114,7 @@ impl Shared {
 
         preview.steps = running.iter().map(|step| step.id.to_string()).collect();
         preview.steps.extend(self.drifted_services(&steps::undo::digest(text.as_bytes())));
-        for unit in steps::services::disabled(&machine, &document.steps).map_err(ApplyRefusal::Journal)? {
-            let step = format!("service[{unit}]");
-            if !preview.steps.contains(&step) {
-                preview.steps.push(step);
-            }
-        }
+
         let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
         let without_keys = holders.into_iter().filter(|user| keys_of(&document.steps, user).next().is_none());
         preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(&machine, user)).collect();
@@ -103,6 +139,7 @@ fn may_make_room(removal: &Removal, step: &Step) -> bool {
             Path::new(path).starts_with(&file.path) || Path::new(&file.path).starts_with(path)
         }
         (StepKind::File(_) | StepKind::Mount(_), None) => removal.interrupts_work,
+        (StepKind::Repository(_), Some(path)) => path.starts_with("/etc/apt/"),
         _ => false,
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use muster_api::{ConfigPhase, ConfigState, LogLine, StepOutcome, StepState};
-use muster_cloudinit::{Class, CloudConfig, Section, Step, StepId, StepKind};
+use muster_cloudinit::{Class, CloudConfig, Execution, Section, Step, StepId, StepKind};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -129,11 +129,8 @@ impl Run {
     pub(super) fn new(hash: String, document: &CloudConfig, warnings: Vec<String>, timeout: Option<Duration>) -> Self {
         let timeout = timeout.map_or(COMMAND_TIMEOUT, |timeout| timeout.max(COMMAND_TIMEOUT));
         let slots = document.steps.iter().map(|step| {
-            let (command, timeout) = match &step.kind {
-                StepKind::Command(command) => (Some(command.section), Some(command.timeout.unwrap_or(timeout))),
-                StepKind::Reload(reload) => (None, Some(reload.timeout.unwrap_or(timeout))),
-                _ => (None, None),
-            };
+            let command = if let StepKind::Command(command) = &step.kind { Some(command.section) } else { None };
+            let timeout = step.timeout().or(matches!(step.execution(), Execution::Script(_)).then_some(timeout));
             let rerun = step.class == Class::Once { rerun: true };
             Slot {
                 command,

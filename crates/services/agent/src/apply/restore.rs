@@ -9,6 +9,7 @@ use muster_types::NodeName;
 use super::journal::Journal;
 use super::removal::{Handover, List, Transition};
 use super::steps::Machine;
+use super::steps::scripted;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
 
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
@@ -16,27 +17,34 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let machine = Machine::new("/".into(), NodeName::new("host").expect("it is a valid name"));
     // Without the document, more files count as changed by others, and are kept.
     let folder = Path::new("/var/lib/muster/apply");
-    let (facts, text) =
-        Journal::open(folder).map(|(journal, text)| (journal.facts().clone(), text)).unwrap_or_default();
+    let (mut journal, text) = Journal::open(folder).map(|(journal, text)| (Some(journal), text)).unwrap_or_default();
     undo::import(&machine, text.as_deref()).map_err(|error| error.one_line())?;
     if shared == SharedFiles::Undecided && undo::has_shared_files(&machine).map_err(|error| error.one_line())? {
         return Ok(None);
     }
 
-    let steps = text.and_then(|text| parse_document(&text).ok()).map(|document| document.steps).unwrap_or_default();
+    let document = text.and_then(|text| parse_document(&text).ok()).unwrap_or_default();
+    if let Some(journal) = &mut journal {
+        scripted::adopt(&machine, journal, &document).map_err(|error| error.one_line())?;
+    }
+    let facts = journal.map(|journal| journal.facts().clone()).unwrap_or_default();
+    let steps = document.steps;
     let earlier = List::read(folder).map_err(|error| muster_stdx::chain(&error))?;
     let nothing = CloudConfig { prunes: true, ..CloudConfig::default() };
-    let transition =
-        Transition { old: &steps, facts: &facts, new: &nothing, carried: &[], origins: &Origins::default() };
+    let transition = Transition {
+        machine: &machine,
+        old: &steps,
+        facts: &facts,
+        new: &nothing,
+        carried: &[],
+        origins: &Origins::default(),
+    };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
-    let failures = earlier.clone().undo_for_good(&transition, &undoer).await.map_err(|error| error.one_line())?;
-
-    let restored = undo::restore(&machine, shared).await;
+    let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
     crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
 
-    restored.note(failures);
     restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;
     let (mut homes, had_commands) = earlier.lasting();
     homes.extend(handover.homes_without_account(&machine));
@@ -45,7 +53,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     restored.note(homes.into_iter().map(|home| format!("{home}: a home that the cluster has created")));
     let mut lasting = steps.iter().filter(|step| step.undo.is_none());
     if had_commands
-        || lasting.any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade))
+        || lasting.any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade(_)))
     {
         restored.note(["whatever the commands of the configuration have changed".to_owned()]);
     }

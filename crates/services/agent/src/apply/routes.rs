@@ -13,9 +13,9 @@ use muster_api::access::{
     CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings, Session,
 };
 use muster_api::{
-    ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
-    REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply, TRIAL, TrialRequest,
-    TrialStage,
+    ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, OBSERVE, ObserveRequest, Observed,
+    PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest,
+    StatusReply, TRIAL, TrialRequest, TrialStage,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -48,6 +48,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .routes(When::Enrolled, applier.clone())
         .post("/v1/config", configure)
         .post(PREVIEW.path, preview)
+        .post(OBSERVE.path, observe)
         .post(CHANGE_KEPT.path, change_kept)
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
@@ -153,6 +154,13 @@ async fn order_trial(
     Payload(request): Payload<TrialRequest, CONFIG_BYTES_MAX>,
 ) -> Result<Json<TrialStage>, Refusal> {
     applier.order_trial(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn observe(
+    State(applier): State<Applier>,
+    Payload(request): Payload<ObserveRequest, CONFIG_BYTES_MAX>,
+) -> Result<Json<Observed>, Refusal> {
+    applier.observe(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_api::{ConfigPhase, StepOutcome};
-use muster_cloudinit::{Class, CloudConfig, PowerState, Section, Step, StepId, StepKind};
+use muster_cloudinit::{Class, CloudConfig, Execution, PowerState, Purpose, Section, Step, StepId, StepKind};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::journal::{Done, Failed, Started, StepDetails};
 use super::limit::{Limit, PACKAGES_TIMEOUT};
 use super::progress::{Failure, Run, milliseconds};
-use super::removal::{List, Stage};
+use super::removal::{Attempt, List, Stage};
 use super::steps::{self, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
@@ -63,7 +63,7 @@ impl Shared {
             }
             (Class::Converge, _) if done.memo.adjusted => false,
             (Class::Converge, Mode::Resume | Mode::Boot) => {
-                has_rebooted && steps::lost_by_reboot(machine, &step.kind, &done.memo)
+                has_rebooted && steps::lost_by_reboot(machine, step, &done.memo)
             }
             (Class::Converge, Mode::Ask) => !steps::holds(machine, &step.kind, &done.memo),
         }
@@ -144,17 +144,23 @@ impl Worker {
         }
         self.enable_declared_units().await;
         let revoked = self.revoke_grants(&[]).await;
+        let reloaded = self.reload_for_removals(Attempt::Last).await;
         let attributes = self.undo_removed(Stage::AfterSteps).await;
-        settings.and(removed).and(revoked).and(attributes)
+        settings.and(removed).and(revoked).and(reloaded).and(attributes)
     }
 
     async fn steps(&mut self) -> Result<(), Stop> {
         let held = List::read(&self.shared.folder).map(List::into_held_steps).unwrap_or_default();
+        self.prepare_units()?;
+        let after_files = self.document.steps.iter().position(|step| step.purpose() >= Purpose::Command);
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
                 self.run.warn("another document is to be applied; skipping the rest of this one".to_owned());
                 return Err(Stop);
+            }
+            if after_files == Some(index) && held.is_empty() {
+                self.reload_for_removals(Attempt::First).await?;
             }
             if held.contains(self.document.steps[index].id.as_str()) {
                 index += 1;
@@ -165,7 +171,7 @@ impl Worker {
                 self.commands(section, index..end).await?;
                 index = end;
             } else {
-                steps::look_up_accounts(&self.shared.machine, &self.document.steps[index].kind).await;
+                steps::look_up_accounts(&self.shared.machine, &self.document.steps[index]).await;
                 self.step(index).await?;
                 index += 1;
             }
@@ -223,7 +229,7 @@ impl Worker {
         let memo = note.map(|note| note.memo).or_else(|| done.map(|done| done.memo)).unwrap_or_default();
         let left_over =
             self.shared.facts(|facts| facts.running.iter().any(|other| other.id == id && other.hash == hash));
-        if matches!(step.kind, StepKind::Reload(_)) {
+        if matches!(step.purpose(), Purpose::Software | Purpose::Service) {
             self.commands_ran = true;
         }
         let step = &self.document.steps[index];
@@ -295,12 +301,11 @@ impl Worker {
     }
 
     fn limit(&self, index: usize) -> Limit {
-        match &self.document.steps[index].kind {
-            // Package installations are never interrupted; another document has to wait.
-            StepKind::Packages(_) | StepKind::UpdateIndex | StepKind::Upgrade => {
-                Limit::new(PACKAGES_TIMEOUT, CancellationToken::new())
+        match self.document.steps[index].execution() {
+            Execution::PackageManager(timeout) => {
+                Limit::new(timeout.unwrap_or(PACKAGES_TIMEOUT), CancellationToken::new())
             }
-            _ => Limit::new(self.run.timeout(index), self.run.replaced().clone()),
+            Execution::Brief | Execution::Script(_) => Limit::new(self.run.timeout(index), self.run.replaced().clone()),
         }
     }
 
@@ -308,7 +313,7 @@ impl Worker {
     /// run even after a crash or failure. The same holds for the password of an account that is created again.
     fn mark_reloads(&self, begun: &Step) -> io::Result<()> {
         let is_due = |step: &&Step| {
-            let is_itself = matches!(step.kind, StepKind::Reload(_)) && step.id == begun.id;
+            let is_itself = step.purpose() == Purpose::Service && step.id == begun.id;
             is_itself || steps::makes_due(&self.shared.machine, begun, step)
         };
         let mut reloads = self.document.steps.iter().filter(is_due);
@@ -343,6 +348,7 @@ impl Worker {
         let mut note = |memo| self.shared.journal(|journal| journal.started(Started { memo, ..started.clone() }));
         let mut context = Context {
             machine: &self.shared.machine,
+            step,
             log: &mut log,
             scratch: &self.shared.scratch,
             limit: self.limit(index),
@@ -352,7 +358,7 @@ impl Worker {
             running: &mut running,
             note: &mut note,
         };
-        let result = steps::apply(step, &mut context).await;
+        let result = steps::apply(&mut context).await;
         log.flush().map_err(StepError::Log)?;
         result
     }
@@ -408,7 +414,8 @@ impl Worker {
     fn drifted_before_boot(&self) -> Vec<StepId> {
         let has_drifted = |step: &&Step| {
             let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
-            done.is_some_and(|done| !steps::holds(&self.shared.machine, &step.kind, &done.memo))
+            step.purpose() != Purpose::Service
+                && done.is_some_and(|done| !steps::holds(&self.shared.machine, &step.kind, &done.memo))
         };
         self.document.steps.iter().filter(has_drifted).map(|step| step.id.clone()).collect()
     }
@@ -418,17 +425,29 @@ impl Worker {
     fn settle(&self, drifted: &[StepId]) {
         for (step, slot) in self.document.steps.iter().zip(self.run.slots()) {
             let is_reached = matches!(slot.outcome, StepOutcome::Done | StepOutcome::Unchanged);
-            if step.class != Class::Converge || !is_reached || drifted.contains(&step.id) {
+            // A unit that has stopped may have crashed.
+            if step.class != Class::Converge
+                || step.purpose() == Purpose::Service
+                || !is_reached
+                || drifted.contains(&step.id)
+            {
                 continue;
             }
             let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
             let Some(mut done) = done else { continue };
-            let adjusted = !steps::holds(&self.shared.machine, &step.kind, &done.memo);
-            if adjusted == done.memo.adjusted {
+            let before = done.memo.clone();
+            if step.purpose() == Purpose::Software {
+                let differences = steps::observe(&self.shared.machine, &step.kind, Some(&StepDetails::default()));
+                done.memo.adjusted_paths =
+                    differences.into_iter().flatten().map(|difference| difference.path).collect();
+                done.memo.adjusted_paths.sort();
+            } else {
+                done.memo.adjusted = !steps::holds(&self.shared.machine, &step.kind, &done.memo);
+            }
+            if done.memo == before {
                 continue;
             }
-            done.memo.adjusted = adjusted;
-            if adjusted {
+            if done.memo.adjusted {
                 self.run.warn(muster_api::sentences::changed_by_command(&step.id));
             }
             if let Err(error) = self.shared.journal(|journal| journal.done(done)) {

@@ -85,6 +85,33 @@ pub(super) async fn run(context: &mut Context<'_>, command: Command) -> Result<i
     run_to_end(context, command).await.map(|(code, _)| code)
 }
 
+/// Runs a program of the node, and fails unless it exits with 0.
+pub(super) async fn succeed(context: &mut Context<'_>, name: &str, arguments: &[&str]) -> Result<(), StepError> {
+    let Some(program) = context.machine.find(name) else {
+        let source = io::Error::from(io::ErrorKind::NotFound);
+        return Err(StepError::Program { program: name.to_owned(), source });
+    };
+    match run(context, command(&program, arguments)).await? {
+        0 => Ok(()),
+        code => Err(StepError::Exit { program: name.to_owned(), code }),
+    }
+}
+
+/// Blocks until a program that changes nothing has ended, and returns what it has printed.
+pub(super) fn output_of(mut command: Command) -> Result<String, StepError> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let output = command.output().and_then(|output| {
+        if output.status.success() {
+            Ok(output.stdout)
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()))
+        }
+    });
+    output
+        .map(|output| String::from_utf8_lossy(&output).into_owned())
+        .map_err(|source| StepError::Program { program, source })
+}
+
 /// Like `run`, but also returns the pipes for reading, in case background processes keep printing.
 pub(super) async fn run_to_end(context: &mut Context<'_>, command: Command) -> Result<(i32, Output), StepError> {
     let name = command.get_program().to_string_lossy().into_owned();
@@ -124,9 +151,14 @@ pub(super) async fn run_to_end(context: &mut Context<'_>, command: Command) -> R
 
 /// Runs a shell command outside of any step. The error continues a sentence about it, and has the end of its output.
 pub(crate) async fn run_briefly(script: &str, deadline: tokio::time::Instant) -> Result<(), String> {
+    run_until(command(Path::new(SHELL), &["-c", script]), deadline).await
+}
+
+/// The same for any program.
+pub(super) async fn run_until(command: Command, deadline: tokio::time::Instant) -> Result<(), String> {
     let mut output = Vec::new();
     let work = async {
-        let mut running = Running::start(command(Path::new(SHELL), &["-c", script]))?;
+        let mut running = Running::start(command)?;
         let code = loop {
             match running.next().await? {
                 Piece::Output(stream, length) => output.extend(running.output.bytes(stream, length)),

@@ -19,6 +19,10 @@ const COMMAND_LONGEST: Duration = Duration::from_secs(30);
 const TEXT_CHARACTERS_MAX: usize = 200;
 /// Exit code of `getent` for an unknown name.
 const NAME_NOT_FOUND: i32 = 2;
+/// Fails with the state of the unit `$0`, and the last lines of its log.
+const UNIT_IS_ACTIVE: &str = r#"state=$(systemctl is-active -- "$0") && exit
+echo "$0 is $state: $(journalctl --quiet --output=cat --lines=2 _SYSTEMD_UNIT="$0" | tr '\n' ' ')"
+exit 1"#;
 
 /// Why an attempt failed.
 #[derive(Debug)]
@@ -30,7 +34,7 @@ pub(crate) enum Miss {
 
 pub(super) fn longest(kind: &CheckKind) -> Duration {
     match kind {
-        CheckKind::Command { .. } => COMMAND_LONGEST,
+        CheckKind::Command { .. } | CheckKind::Unit { .. } => COMMAND_LONGEST,
         CheckKind::Ping | CheckKind::Agent | CheckKind::Port { .. } | CheckKind::Url { .. } | CheckKind::Mysql(_) => {
             NETWORK_LONGEST
         }
@@ -45,6 +49,7 @@ pub(super) fn describe(kind: &CheckKind) -> String {
         CheckKind::Port { port } => format!("port {port}"),
         CheckKind::Url { url } => format!("url {}", one_line(url)),
         CheckKind::Command { command } => format!("command {}", one_line(&command.join(" "))),
+        CheckKind::Unit { name } => format!("unit {}", one_line(name)),
         CheckKind::Mysql(login) => one_line(&login.to_string()),
     }
 }
@@ -58,6 +63,7 @@ pub(crate) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Mis
         },
         CheckKind::Url { url } => ask(url).await,
         CheckKind::Command { command } => execute(command).await,
+        CheckKind::Unit { name } => execute(&["sh", "-c", UNIT_IS_ACTIVE, name].map(str::to_owned)).await,
         CheckKind::Mysql(login) => log_in(login, address).await,
     }
 }

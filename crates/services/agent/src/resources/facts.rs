@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use muster_api::NodeFacts;
+use muster_types::host_facts::HostFacts;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 
@@ -20,19 +21,29 @@ pub(crate) struct Facts {
     root: PathBuf,
 }
 
+/// The files of the node, or in tests those below a folder.
+pub(crate) struct HostFiles<'a>(pub(crate) &'a Path);
+
+impl HostFacts for HostFiles<'_> {
+    fn has_path(&self, path: &str) -> bool {
+        self.0.join(path.trim_start_matches('/')).symlink_metadata().is_ok()
+    }
+
+    fn text_of(&self, path: &str) -> Option<String> {
+        let bytes = fs_err::read(self.0.join(path.trim_start_matches('/'))).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
 impl Facts {
     pub(crate) fn read(root: &Path, limits: CurrentLimits) -> Self {
         let read = |path: &str| fs_err::read_to_string(path).ok();
-        let release = ["etc/os-release", "usr/lib/os-release"].iter().find_map(|path| {
-            let path = root.join(path);
-            fs_err::read_to_string(path).ok()
-        });
         let machine = NodeFacts {
             cpus: allowed().unwrap_or(0),
             memory_bytes: read("/proc/meminfo").and_then(|text| total(&text)).unwrap_or(0),
             architecture: std::env::consts::ARCH.to_owned(),
             kernel: read("/proc/sys/kernel/osrelease").map(|text| text.trim().to_owned()).unwrap_or_default(),
-            os: release.map(|text| os(&text)).unwrap_or_default(),
+            os: HostFiles(root).system(),
             ..NodeFacts::default()
         };
         let mounts = cgroup_mounts(&read("/proc/self/mounts").unwrap_or_default());
@@ -129,21 +140,25 @@ fn share(quota: &str, period: &str) -> Option<f64> {
     Some(micros(quota)? / micros(period)?)
 }
 
-/// Name and version from os-release, such as `debian 12`.
-fn os(release: &str) -> String {
-    let value = |key: &str| {
-        let line = release.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        line.map(|value| value.trim().trim_matches(['"', '\'']).to_owned()).filter(|value| !value.is_empty())
-    };
-    [value("ID"), value("VERSION_ID")].into_iter().flatten().collect::<Vec<_>>().join(" ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn limits(memory_bytes: Option<u64>, cpus: Option<f64>) -> NodeLimits {
         NodeLimits { memory_bytes, cpus }
+    }
+
+    #[test]
+    fn a_host_has_the_same_facts_with_and_without_an_agent() {
+        fn all(host: &impl HostFacts) -> String {
+            let system = (host.system(), host.family(), host.host_name(), host.has_systemd(), host.package_manager());
+            let access = (host.has_sudo(), host.sshd_units(), host.firewalls(), host.selinux());
+            format!("{system:?} {access:?} {}", host.file_systems()["/proc"])
+        }
+        let script = muster_types::host_facts::script();
+        let output = std::process::Command::new("sh").args(["-ec", &script]).output().unwrap();
+        let examined = muster_types::host_facts::Examined::parse(&String::from_utf8_lossy(&output.stdout));
+        assert_eq!(all(&examined), all(&HostFiles(Path::new("/"))));
     }
 
     #[test]
@@ -164,10 +179,6 @@ mod tests {
     fn texts_of_the_kernel_are_read() {
         assert_eq!(total("MemTotal:       24653736 kB\nMemFree: 1 kB\n"), Some(24_653_736 << 10));
         assert_eq!((total(""), total("MemTotal: many kB\n")), (None, None));
-        let debian = "PRETTY_NAME=\"Debian GNU/Linux 12 (bookworm)\"\nVERSION_ID=\"12\"\nVERSION=\"12\"\nID=debian\n";
-        assert_eq!(os(debian), "debian 12");
-        assert_eq!((os("ID=arch\n"), os("ID='ol'\nVERSION_ID=9.4\n")), ("arch".to_owned(), "ol 9.4".to_owned()));
-        assert_eq!(os("nonsense"), "");
     }
 
     #[test]

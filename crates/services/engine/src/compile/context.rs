@@ -81,6 +81,11 @@ pub struct NodeValue {
 const NODE_KEYS: &[&str] = &["name", "group", "index", "id", "address", "addresses", "facts"];
 
 impl NodeValue {
+    /// A machine that has not joined yet gets this version of the agent.
+    pub(super) fn steps_version(&self) -> muster_types::StepsVersion {
+        self.facts.as_ref().map(|facts| facts.steps_version).unwrap_or_default()
+    }
+
     pub(super) fn new(name: NodeName, member: &Member, view: &ClusterView) -> Self {
         let Member { group, addresses, facts, values } = member.clone();
         Self {

@@ -83,8 +83,6 @@ pub(super) struct PreparedRecipe {
     pub(super) named_values: Entries,
     /// The names of the conditions that hold, with as many entries as `vars`.
     conditions: Vec<BTreeSet<String>>,
-    /// The scripts of its systemd units, each with its condition.
-    units: Vec<(String, Option<String>)>,
 }
 
 /// A cloud-config with the variable that it depends on.
@@ -171,12 +169,6 @@ impl Group {
 
     pub(super) fn declarations(&self, index: u32) -> impl Iterator<Item = &Part> {
         self.declarations.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
-    }
-
-    /// The scripts of the units that a recipe has on a node.
-    pub(super) fn units(&self, recipe: usize, index: u32) -> Vec<String> {
-        let units = self.recipes[recipe].units.iter().filter(|(_, when)| self.holds(recipe, when.as_ref(), index));
-        units.map(|(script, _)| script.clone()).collect()
     }
 
     /// Files that a variable has switched off.
@@ -355,7 +347,6 @@ impl GroupBuilder<'_, '_> {
             logins: logins.flatten().and_then(|tree| self.prepare(&tree)),
             named_values: recipe.named_values,
             conditions: recipe.conditions,
-            units: recipe.units,
             rules: recipe.rules,
         }
     }

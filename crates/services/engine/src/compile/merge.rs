@@ -51,15 +51,23 @@ fn append(key: &str, base: Tree, over: Tree) -> Tree {
         let adds = item.get("append").and_then(Tree::as_str).is_some_and(|append| append != "false");
         let named_by = match key {
             "write_files" if !adds => Some("path"),
-            "reload" => Some("name"),
+            // The reader of steps joins the entries of one unit.
+            "reload" if kind_of(&item) != Some("units") => Some("name"),
             _ => None,
         };
         let name = named_by.and_then(|by| item.get(by)).and_then(Tree::as_str);
-        let same = |other: &Tree| named_by.and_then(|by| other.get(by)).and_then(Tree::as_str) == name;
+        let same = |other: &Tree| {
+            named_by.and_then(|by| other.get(by)).and_then(Tree::as_str) == name && kind_of(other) == kind_of(&item)
+        };
         match items.iter().position(same).filter(|_| name.is_some()) {
             Some(at) => items[at] = item,
             None => items.push(item),
         }
     }
     Tree::seq(items, span)
+}
+
+/// `None` unless it is a typed step.
+pub(super) fn kind_of(item: &Tree) -> Option<&str> {
+    item.get("kind")?.as_str()
 }

@@ -111,7 +111,7 @@ fn member(node: &NodeName, group: &GroupName, Reports { observation, replies }: 
         _ => observation.records.get(node).and_then(|record| record.facts.clone()),
     };
     let record = observation.records.get(node).filter(|_| machine.is_some());
-    let mut values = NodeValues::of(record.map(|record| record.values.clone()).unwrap_or_default());
+    let mut values = record.map(NodeValues::of_record).unwrap_or_default();
     values.addresses = machine.map(|machine| other_addresses(machine, values.addresses)).unwrap_or_default();
     Member {
         group: group.clone(),

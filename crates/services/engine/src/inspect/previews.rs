@@ -58,7 +58,9 @@ impl Previews {
             work.push(async move {
                 let rendered = inputs.desired_state.render(node, &planned.known.members).ok()?;
                 let record = inputs.reports.observation.records.get(node);
-                let origins = origins(record, inputs.desired.iter().find(|desired| desired.name == *node)?, &rendered);
+                let mut origins =
+                    origins(record, inputs.desired.iter().find(|desired| desired.name == *node)?, &rendered);
+                origins.is_earlier = inputs.desired_state.is_rollback();
                 let document = Redacted::new(next_document(inputs, node, rendered.document));
                 let request = PreviewRequest { document, origins };
                 let reply = tokio::time::timeout(config.limits.list, link.ask(&PREVIEW, &request)).await;

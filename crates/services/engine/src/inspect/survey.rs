@@ -8,6 +8,7 @@ use muster_plan::Policy;
 use muster_recipe::System;
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
+use muster_types::host_facts::{self, Examined, HostFacts as _};
 use muster_types::shell::quote;
 
 use crate::EngineError;
@@ -77,8 +78,9 @@ impl Surveyor<'_> {
         let script = survey.ask(name, members);
         let script = script.map_err(|diagnostics| EngineError::Render { node: name.clone(), diagnostics })?;
         let script = format!(
-            r#"PATH={SEARCH_PATH} sh -ec {} </dev/null && echo "{END}$(. /etc/os-release; echo "$ID ${{VERSION_ID:-}}")""#,
-            quote(&script)
+            r#"PATH={SEARCH_PATH} sh -ec {} </dev/null && echo "{END}" && {{ {}; }}"#,
+            quote(&script),
+            host_facts::script()
         );
         let has_agent = record.is_some() && self.reports.replies.get(name).is_some_and(Result::is_ok);
         let answer = async {
@@ -90,10 +92,10 @@ impl Surveyor<'_> {
             hosts.run(host_of(node)?, &script).await.ok()
         };
         let answer = tokio::time::timeout(TIMEOUT, answer).await.ok().flatten().unwrap_or_default();
-        let (lines, system) = answer.rsplit_once(END).unwrap_or_default();
+        let (lines, facts) = answer.rsplit_once(END).unwrap_or_default();
 
         let said = lines.lines().filter_map(|line| line.split_once(' '));
-        let system = System::of_fact(system)
+        let system = System::of_fact(&Examined::parse(facts).system())
             .or_else(|| System::of_fact(&record?.facts.as_ref()?.os))
             .or_else(|| System::of_image(node.image.as_deref()?));
         Ok(SurveyedNode {

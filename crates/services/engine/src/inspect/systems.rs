@@ -5,17 +5,13 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use muster_plan::Verb;
 use muster_recipe::{Support, System};
+use muster_types::host_facts::{self, Examined, HostFacts as _};
 use muster_types::{NodeName, fold_names};
 
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
 use crate::planning::prepared::Prepared;
 use crate::{EngineConfig, EngineError};
-
-/// Prints what the fact `os` of an agent would be.
-const ASK: &str = r#"for file in /etc/os-release /usr/lib/os-release; do
-  if [ -r $file ]; then . $file; echo "${ID:-} ${VERSION_ID:-}"; break; fi
-done"#;
 
 /// The systems of the nodes that the plan creates or changes, as far as they are known. Changes nothing.
 pub(crate) async fn observe(config: &EngineConfig, prepared: &Prepared) -> BTreeMap<NodeName, System> {
@@ -41,7 +37,8 @@ async fn of_new_machine(config: &EngineConfig, node: &DesiredNode) -> Option<Sys
         let named = provider.capabilities().cloud_resources.and_then(|cloud| cloud.image_in(node.settings.as_ref()));
         return System::of_image(named.as_deref().or(node.image.as_deref())?);
     };
-    System::of_fact(&tokio::time::timeout(config.limits.list, hosts.run(host, ASK)).await.ok()?.ok()?)
+    let output = tokio::time::timeout(config.limits.list, hosts.run(host, &host_facts::script())).await.ok()?.ok()?;
+    System::of_fact(&Examined::parse(&output).system())
 }
 
 /// Fails if a recipe is known not to work on the system of one of these nodes; otherwise returns the warnings.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, EventBody, StepOutcome};
-use muster_cloudinit::{Step, StepKind, parse_document};
+use muster_cloudinit::{Purpose, Step, parse_document};
 use muster_recipe::System;
 use muster_spec::DEFAULT_TIMEOUT;
 use muster_stdx::Backoff;
@@ -264,6 +264,7 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
         reload: false,
         origins: muster_api::Origins {
             approved: crate::resources::configuration::removed_items(node.run.changes),
+            is_earlier: node.source == Source::FormerFile || node.run.desired_state.is_rollback(),
             ..origins.unwrap_or_default()
         },
         is_on_trial: false,
@@ -417,19 +418,14 @@ impl Progress {
 }
 
 fn has_reloads(document: &str) -> bool {
-    let is_reload = |step: &Step| matches!(step.kind, StepKind::Reload(_));
+    let is_reload = |step: &Step| step.purpose() == Purpose::Service;
     parse_document(document).is_ok_and(|document| document.steps.iter().any(is_reload))
 }
 
 /// The sum of the commands' own timeouts.
 fn command_timeouts(document: &str) -> Duration {
-    let timeout = |step: &Step| match &step.kind {
-        StepKind::Command(command) => command.timeout,
-        StepKind::Reload(reload) => reload.timeout,
-        _ => None,
-    };
     let steps = parse_document(document).map(|document| document.steps).unwrap_or_default();
-    steps.iter().filter_map(timeout).fold(Duration::ZERO, Duration::saturating_add)
+    steps.iter().filter_map(Step::timeout).fold(Duration::ZERO, Duration::saturating_add)
 }
 
 fn milliseconds(span: Duration) -> Option<u64> {

@@ -164,8 +164,8 @@ impl Engine {
             }
         }
         let member = |record: &NodeRecord| {
-            let NodeRecord { name, group, addresses, facts, values, .. } = record.clone();
-            (name, Member { group, addresses, facts, values: NodeValues::of(values) })
+            let NodeRecord { name, group, addresses, facts, .. } = record.clone();
+            (name, Member { group, addresses, facts, values: NodeValues::of_record(record) })
         };
         let members = Members(records.iter().map(member).collect());
         let recovered = recover_values(compiled, known, missing, &members, applied)

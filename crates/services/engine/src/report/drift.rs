@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_api::{Condition, PeerReport, StatusReply};
+use muster_api::{Condition, NodeFacts, PeerReport, StatusReply};
 use muster_plan::{Change, Facts, Health, ResourceChange, Verb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
@@ -229,7 +229,9 @@ fn membership(node: &NodeName, facts: &Facts, reports: &NodeReports<'_>) -> Vec<
         let message = format!("its enrolment token was used again {} times by someone else", reply.token_reuses);
         add(message, "find out who has access to the node's user-data; `muster node replace` creates a new token");
     }
-    if let Some(said) = record.facts.as_ref().filter(|said| **said != reply.facts) {
+    // An upgrade of the agent is no change of the machine.
+    let differs = |said: &&NodeFacts| **said != NodeFacts { steps_version: said.steps_version, ..reply.facts.clone() };
+    if let Some(said) = record.facts.as_ref().filter(differs) {
         let (before, now) = (said, &reply.facts);
         let parts = [
             (before.cpus != now.cpus).then(|| format!("{} processors instead of {}", now.cpus, before.cpus)),

@@ -5,14 +5,15 @@ use std::net::IpAddr;
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::{EarlierAddition, LogStream, NodeFacts};
-use muster_cloudinit::{CloudConfig, FileStep, Step, StepKind, parse_document, revoked};
+use muster_cloudinit::{Class, CloudConfig, Execution, FileStep, Purpose, Step, StepKind, parse_document, revoked};
 use muster_plan::Verb;
 use muster_recipe::System;
 use muster_types::{NodeName, Redacted};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::file_diff::{Difference, compare, mark_unknown, parse_files, read_script, written};
+use super::file_diff::{Difference, compare, mark_unknown, written};
+use super::lockouts::Transition;
 use super::system_diff;
 use crate::compile::{DesiredNode, Members, Rendered};
 use crate::inspect::previews::NodePreview;
@@ -36,7 +37,7 @@ pub struct FileChange {
 }
 
 pub(crate) struct Comparison<'a> {
-    engine: &'a Engine,
+    pub(super) engine: &'a Engine,
     desired_state: &'a dyn DesiredState,
     pub(super) prepared: &'a Prepared,
     /// The members with two different guesses for addresses and facts that are not known yet.
@@ -142,22 +143,22 @@ impl<'a> Comparison<'a> {
         {
             differences.insert((removal.path.clone(), summary(&format!("{}: {}", removal.item, removal.effect))));
         }
-        // Other users of the node can read the script, and options of mounts may contain secrets.
-        let calls = steps.iter().flat_map(|step| {
-            let is_checked = preview.is_some() || self.has_tried(&node.name, step);
-            let calls = system_diff::calls(step, &applied, is_checked)
-                .into_iter()
-                .map(|call| (self.redactor.cleaned(&call), call));
-            calls.filter(|(clean, call)| clean == call || system_diff::is_new(step, &applied)).map(|(clean, _)| clean)
-        });
-        let calls: Vec<String> = calls.chain(ending.iter().map(system_diff::of_revoked)).collect();
-        for calls in calls.chunks(CALLS_PER_COMMAND) {
-            let output = self.run_in_time(node, verb, &system_diff::script(calls, self.is_existing_host(node))).await?;
-            let lines = output.lines().filter_map(|line| line.split_once('\t'));
-            differences.extend(lines.map(|(path, text)| (Some(path.to_owned()), summary(text))));
-        }
-        let runs =
-            |step: &&Step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::PowerState(_));
+        let agent = self.current_agent(node, verb);
+        let observed = match &agent {
+            Some(link) => self.observe_by_agent(&node.name, link, &steps).await?,
+            None => {
+                self.observe_by_script(node, verb, Transition { applied: &applied, steps: &steps }, &ending).await?
+            }
+        };
+        differences.extend(observed.into_iter().map(|found| (Some(found.path), summary(&found.text))));
+
+        let runs = |step: &&Step| {
+            let is_observed = step.class == Class::Converge && agent.is_some();
+            let runs_programs = step.execution() != Execution::Brief
+                && step.purpose() != Purpose::Packages
+                && step.purpose() != Purpose::Setting;
+            runs_programs && !is_observed || matches!(step.kind, StepKind::PowerState(_))
+        };
         let commands = steps.iter().filter(runs).filter(|step| system_diff::is_new(step, &applied));
         let commands: Vec<&str> = commands.map(|step| step.id.as_str()).collect();
         if self.is_existing_host(node) && !commands.is_empty() {
@@ -193,7 +194,7 @@ impl<'a> Comparison<'a> {
         let paths: BTreeSet<&str> = steps.iter().map(|(_, file)| file.path.as_str()).collect();
         let mut differences = BTreeMap::new();
         for paths in Vec::from_iter(paths).chunks(FILES_PER_COMMAND) {
-            let mut current = parse_files(&self.run_in_time(node, verb, &read_script(paths)).await?).into_iter();
+            let mut current = self.read_files(node, verb, paths).await?.into_iter();
             for path in paths {
                 let old = current.next().flatten();
                 let own = steps.iter().filter(|(_, file)| file.path == *path);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use muster_api::EarlierAddition;
+use muster_api::{EarlierAddition, FoundFile};
 use muster_cloudinit::{FileStep, place_addition};
 use muster_types::shell::quote;
 use similar::TextDiff;
@@ -12,7 +12,7 @@ use similar::TextDiff;
 use crate::Redactor;
 
 /// Larger files are not read completely.
-const BYTES_MAX: usize = 256 << 10;
+const BYTES_MAX: usize = FoundFile::BYTES_MAX;
 const MODE_DEFAULT: u32 = 0o644;
 const READABLE_BY_ALL: u32 = 0o004;
 /// After this time, the result is correct but may be longer than necessary.
@@ -50,6 +50,11 @@ pub(super) fn parse_files(output: &str) -> Vec<Option<File>> {
         Some(File { mode: u32::from_str_radix(mode, 8).ok()?, owner, content })
     };
     output.split(':').skip(1).map(file).collect()
+}
+
+/// The same from the answer of an agent.
+pub(super) fn decode(FoundFile { mode, owner, content }: FoundFile) -> Option<File> {
+    Some(File { mode, owner, content: STANDARD.decode(content.expose()).ok()? })
 }
 
 fn of_root() -> [(String, String); 2] {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use muster_cloudinit::{CloudConfig, GrantKind, Lock, Section, Step, StepKind, ended_passwords, ends_access, revoked};
 use muster_plan::Verb;
-use muster_types::{NodeName, fold_names};
+use muster_types::{NodeName, StepsVersion, fold_names};
 
 use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::lockouts::{self, Transition};
@@ -201,6 +201,13 @@ impl<'a> Comparison<'a> {
         let refused: Vec<_> = refused.map(|change| (format!("{}: {}", change.title(), change.reason), "")).collect();
         if !refused.is_empty() {
             return refused;
+        }
+        if verb == Verb::Configure
+            && self.steps_version(&node.name) == Some(StepsVersion::with_scripts())
+            && self.document(&node.name, 0).is_some_and(|document| document.is_versioned)
+        {
+            let text = "`state` and `on_remove`, shared units, and units other than plain services need an agent of version 0.5";
+            return vec![(text.to_owned(), UPGRADE)];
         }
         if let Some(refusals) = self.prepared.previews.refusals(&node.name) {
             return refusals.into_iter().map(|(text, hint)| (self.cleaned(&text), hint)).collect();

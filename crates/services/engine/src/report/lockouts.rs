@@ -2,7 +2,7 @@
 
 use muster_api::Removal;
 use muster_cloudinit::{
-    AccountField, CloudConfig, GrantKind, Item, Lock, Secret, Step, StepKind, User, keys_of, revoked,
+    AccountField, CloudConfig, GrantKind, Item, Lock, Secret, Step, StepKind, Unit, UnitState, User, keys_of, revoked,
 };
 use muster_provider::LoginAccount;
 use muster_types::Timestamp;
@@ -49,6 +49,7 @@ impl<'a> Transition<'a> {
             StepKind::Password(password) => password.lock == Lock::Locked || password.expire,
             StepKind::AuthorizedKeys(keys) => drops_keys(&keys.user),
             StepKind::Mount(_) => true,
+            StepKind::Unit(unit) => self.stops_sshd(unit),
             _ => false,
         };
         let loses_group =
@@ -76,6 +77,7 @@ impl<'a> Transition<'a> {
                 }
                 user.expires_day.filter(|day| (0..=today).contains(day)).map(|_| "its `expiredate` has passed")
             }
+            StepKind::Unit(unit) if self.stops_sshd(unit) => Some("`units` stops the SSH server"),
             StepKind::Password(password) if password.user != account.name => None,
             StepKind::Password(password) if password.expire && password.secret != Secret::Keep => {
                 Some("sshd refuses commands while its password is expired; set `expire: false`")
@@ -149,6 +151,14 @@ impl<'a> Transition<'a> {
     fn loses_primary_sudo(self, name: &str) -> bool {
         let primary = |steps| user(steps, name).and_then(|user| user.primary_group.as_deref());
         primary(self.applied).is_some_and(|old| ADMINISTRATORS.contains(&old) && primary(self.steps) != Some(old))
+    }
+
+    /// The socket may stop if the service runs by itself.
+    fn stops_sshd(self, unit: &Unit) -> bool {
+        let is_service = |unit: &Unit| unit.is_sshd() && unit.name.ends_with(".service");
+        let runs_service =
+            |step: &Step| matches!(&step.kind, StepKind::Unit(it) if is_service(it) && it.state == UnitState::Running);
+        unit.is_sshd() && unit.state != UnitState::Running && (is_service(unit) || !self.steps.iter().any(runs_service))
     }
 
     fn lost(self, name: &str) -> Vec<GrantKind> {

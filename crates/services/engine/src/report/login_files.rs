@@ -1,7 +1,7 @@
 //! Finds the files that a configuration removes, and that the account which logs in to a host may need. Pure.
 
 use muster_api::Removal;
-use muster_cloudinit::{FileStep, Item, Step, StepKind, items, keys_of};
+use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, items, keys_of};
 use muster_provider::LoginAccount;
 
 use super::lockouts::{Transition, rules};
@@ -37,7 +37,7 @@ impl<'a> LoginFiles<'a> {
         let mut absent = Vec::new();
         for step in transition.steps {
             // A preview also lists a file that has appeared again.
-            if let StepKind::Absent(path) = &step.kind
+            if let StepKind::Absent(Absent(path)) = &step.kind
                 && (removed.contains(path) || removals.is_none() && may_be_needed(path))
             {
                 absent.push(path.as_str());

@@ -9,6 +9,8 @@ mod hazards;
 pub(crate) mod last_run;
 pub(crate) mod lockouts;
 mod login_files;
+mod observation;
+pub(crate) mod package_notices;
 pub(crate) mod returning_access;
 pub(crate) mod status;
 mod system_diff;

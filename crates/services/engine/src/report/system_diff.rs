@@ -1,6 +1,7 @@
-//! Builds the scripts that compare accounts, keys, mounts, packages and names with a machine. Pure.
+//! Builds the scripts that compare accounts, keys, mounts, packages and names with a host that has no agent,
+//! or one before 0.5. Pure.
 
-use muster_cloudinit::{Grant, GrantKind, Lock, Mount, Password, Secret, Step, StepKind, User};
+use muster_cloudinit::{Absent, Grant, GrantKind, Lock, Mount, Password, Secret, Step, StepKind, User};
 use muster_types::shell::quote;
 
 const FUNCTIONS: &str = include_str!("system_diff.sh");
@@ -32,8 +33,8 @@ pub(super) fn calls(step: &Step, applied: &[Step], is_checked: bool) -> Vec<Stri
         StepKind::Password(password) if is_new(step, applied) && !password.set_later => vec![of_password(password)],
         StepKind::AuthorizedKeys(keys) => vec![call(["keys", &keys.user, &keys.keys.join("\n")])],
         StepKind::Mount(mount) => vec![of_mount(mount, applied.iter().find(|old| old.id == step.id), is_checked)],
-        StepKind::Absent(path) => vec![call(["absent", path])],
-        StepKind::Timezone(zone) => vec![call(["time_zone", zone])],
+        StepKind::Absent(Absent(path)) => vec![call(["absent", path])],
+        StepKind::Timezone(zone) => vec![call(["time_zone", &zone.0])],
         StepKind::Hostname(hostname) => vec![call(["host_name", &hostname.name])],
         StepKind::EtcHosts(hosts) => {
             let mut words = vec!["127.0.1.1", &hosts.fqdn, &hosts.hostname];
@@ -46,7 +47,7 @@ pub(super) fn calls(step: &Step, applied: &[Step], is_checked: bool) -> Vec<Stri
                 .map(|package| call(["package", &package.name, package.version.as_deref().unwrap_or("*")]))
                 .collect()
         }
-        StepKind::Upgrade if is_new(step, applied) => {
+        StepKind::Upgrade(_) if is_new(step, applied) => {
             vec![call(["say", "/var/lib/dpkg/status", "all packages are upgraded"])]
         }
         _ => Vec::new(),

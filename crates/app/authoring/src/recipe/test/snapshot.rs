@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_cloudinit::{StepKind, parse_document};
-use muster_recipe::HOLD_FILE;
 use muster_store::NodeRecord;
 use muster_types::{ClientToken, NodeName};
 
@@ -63,7 +62,7 @@ fn configured_files(record: &NodeRecord) -> Result<BTreeSet<String>, String> {
         StepKind::File(file) => Some(file.path),
         _ => None,
     });
-    Ok(paths.filter(|path| !path.starts_with("/etc/muster/") && !path.ends_with(HOLD_FILE)).collect())
+    Ok(paths.filter(|path| !path.starts_with("/etc/muster/")).collect())
 }
 
 impl NodeState {

@@ -5,11 +5,15 @@ use std::io;
 use std::path::Path;
 
 use muster_api::{Kept, Origins};
+use muster_cloudinit::Purpose;
+use muster_cloudinit::scripted::is_generated;
 use muster_cloudinit::{Class, CloudConfig, Effect, Item, Step, StepKind, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
+use super::reloads::Reloads;
 use crate::apply::journal::{Done, Facts};
+use crate::apply::steps::Machine;
 
 const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
@@ -27,6 +31,8 @@ pub(in crate::apply) struct List {
     lacks_origins: bool,
     /// In the order of their steps.
     pub(super) entries: Vec<Entry>,
+    #[serde(default)]
+    pub(super) reloads: Reloads,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +51,7 @@ pub(super) struct Entry {
 
 /// The change from one document to the next.
 pub(in crate::apply) struct Transition<'a> {
+    pub(in crate::apply) machine: &'a Machine,
     pub(in crate::apply) old: &'a [Step],
     pub(in crate::apply) facts: &'a Facts,
     pub(in crate::apply) new: &'a CloudConfig,
@@ -105,7 +112,10 @@ impl List {
                     _ => false,
                 };
                 self.add(Entry {
-                    recipe: recipe.cloned().or_else(|| recipe_of(&effect.item)),
+                    recipe: recipe
+                        .cloned()
+                        .or_else(|| recipe_of(&effect.item))
+                        .or_else(|| recipe_of(&Item::Reload(step.id.to_string()))),
                     effect,
                     reason: is_for_data.then(|| FOR_DATA.to_owned()),
                     is_shared: false,
@@ -113,7 +123,7 @@ impl List {
                 });
             }
         }
-        for item in old_origins.units.into_iter().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
+        for item in old_origins.units.iter().cloned().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
             self.add(Entry {
                 recipe: recipe_of(&effect.item),
@@ -123,7 +133,9 @@ impl List {
                 is_for_data: false,
             });
         }
-        for (port, what) in old_origins.open_ports.into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted)) {
+        for (port, what) in
+            old_origins.open_ports.clone().into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted))
+        {
             let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
             self.add(Entry {
                 recipe: recipe_of(&effect.item),
@@ -140,11 +152,16 @@ impl List {
                 entry.reason = Some(MAY_DELETE_DATA.to_owned());
             }
             let is_pruned = transition.new.prunes && !self.origins.left_earlier.contains(&item.to_string());
-            if !is_pruned && !item.gives_access() && !matches!(item, Item::MountFlags(_)) {
+            if !is_pruned
+                && !item.path().is_some_and(is_generated)
+                && !item.gives_access()
+                && !matches!(item, Item::MountFlags(_))
+            {
                 entry.is_shared = false;
                 entry.reason.get_or_insert_with(|| NOT_PRUNED.to_owned());
             }
         }
+        self.note_reloads(transition, &old_origins);
         self
     }
 
@@ -195,7 +212,7 @@ impl List {
         left.sort_by_key(|entry| match entry.effect.item {
             Item::MountFlags(_) | Item::Reload(_) => 0,
             Item::Unit(_) => 1,
-            Item::Port(_) => 3,
+            Item::Port(_) | Item::Software { .. } => 3,
             _ => 2,
         });
         left
@@ -210,6 +227,16 @@ fn may_hold_data(step: &Step) -> bool {
 }
 
 impl Transition<'_> {
+    fn has_begun(&self, id: &str) -> bool {
+        self.facts.failed.as_ref().is_some_and(|failed| failed.id == id)
+            || self.facts.running.iter().any(|started| started.id == id)
+    }
+
+    /// Whether a step of the old document has run or begun.
+    pub(super) fn has_reached(&self, step: &Step) -> bool {
+        self.facts.has_succeeded || self.facts.done.contains_key(step.id.as_str()) || self.has_begun(step.id.as_str())
+    }
+
     /// Whether the effects of an old step matter without it. Those of a command that may run again are replaced by its
     /// next version, and the reloads that Muster and recipes add only make files take effect.
     fn is_lasting(&self, step: &Step, origins: &Origins) -> bool {
@@ -232,15 +259,20 @@ impl Transition<'_> {
     fn effects(&self, step: &Step) -> Vec<Effect> {
         let id = step.id.as_str();
         let done = self.facts.done.get(id);
-        let has_begun = self.facts.failed.as_ref().is_some_and(|failed| failed.id == id)
-            || self.facts.running.iter().any(|started| started.id == id);
-        let has_effects = match &step.kind {
-            StepKind::Command(_) => done.is_some(),
-            // The journal forgets a reload whenever it is due again.
-            StepKind::Reload(reload) => {
-                self.old.iter().any(|file| reload.watches(&file.kind) && self.facts.done.contains_key(file.id.as_str()))
+        let has_effects = match step.purpose() {
+            Purpose::BootCommand | Purpose::Command => done.is_some(),
+            // A unit is recorded before the first step. The journal forgets a reload whenever it is due again.
+            Purpose::Service => {
+                step.class == Class::Converge
+                    || self.old.iter().any(|file| step.watches(file) && self.facts.done.contains_key(file.id.as_str()))
             }
-            _ => done.is_some() || has_begun,
+            Purpose::File
+            | Purpose::Mount
+            | Purpose::Account
+            | Purpose::Setting
+            | Purpose::Packages
+            | Purpose::Software
+            | Purpose::End => done.is_some() || self.has_begun(id),
         };
 
         let mut effects = if has_effects { step.effects() } else { Vec::new() };
@@ -265,9 +297,13 @@ impl Transition<'_> {
 }
 
 impl Entry {
+    pub(super) fn kept_for(reason: &str, effect: Effect, recipe: Option<String>) -> Self {
+        Self { effect, recipe, reason: Some(reason.to_owned()), is_shared: false, is_for_data: false }
+    }
+
     pub(super) fn kept(&self, reason: &str) -> Kept {
         let reason = match (&self.effect.item, &self.effect.value) {
-            (Item::Port(_), Some(what)) => format!("{reason}: {}", what.expose()),
+            (Item::Port(_) | Item::FailedReload(_), Some(what)) => format!("{reason}: {}", what.expose()),
             (Item::Command(_), _) => format!("the effects of the former {}: {reason}", self.effect.step),
             _ => reason.to_owned(),
         };

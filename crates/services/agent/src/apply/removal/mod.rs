@@ -5,21 +5,24 @@
 
 mod generated;
 mod handover;
+mod leaving;
 mod list;
 mod mounts;
+mod reloads;
 mod shared;
 mod units;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
+use muster_api::{Kept, KeptAction, KeptRequest, Removal, StepOutcome};
 use muster_cloudinit::{AccountField, Effect, Item, Step};
 
 pub(crate) use generated::Generated;
 pub(super) use handover::{Handover, take_over};
 use list::Entry;
 pub(super) use list::{List, Transition};
+pub(super) use reloads::Attempt;
 
 use super::progress::{Failure, milliseconds};
 use super::request::blocking;
@@ -46,6 +49,8 @@ pub(super) enum Stage {
     Access,
     /// A new program may need the port of an old one, and a reload must not see the old files.
     BeforeSteps,
+    /// A unit of the host starts again only with the files that it had.
+    AfterFiles,
     /// A file becomes readable only when it has its new content.
     AfterSteps,
 }
@@ -56,6 +61,7 @@ impl Stage {
             Item::Setting { field: AccountField::PrimaryGroup | AccountField::Password, .. }
             | Item::FirstPassword { .. } => Self::Access,
             Item::Mode(_) | Item::Owner { .. } | Item::KeysFile(_) => Self::AfterSteps,
+            Item::UnitState(_) => Self::AfterFiles,
             _ if item.is_list_of_rights() => Self::Access,
             _ => Self::BeforeSteps,
         }
@@ -90,9 +96,33 @@ impl List {
                 (Err(error), _) => kept.push(entry.kept(&muster_stdx::chain(&error))),
             }
         }
+        let reloads = self.predict_reloads(undoer, &removals);
+        kept.retain(|kept| reloads.iter().all(|reload| reload.item != kept.item));
+        removals.extend(reloads);
         kept.sort();
         kept.dedup_by(|one, other| one.item == other.item);
         (removals, kept)
+    }
+
+    /// The driver of edits, reverts and hosts that leave. `report` gets the result of each entry that is due in this stage,
+    /// and returns whether to go on.
+    async fn undo_stage(
+        &mut self,
+        undoer: &Undoer<'_>,
+        stage: Stage,
+        mut report: impl FnMut(&Entry, Result<bool, StepError>) -> bool,
+    ) {
+        for entry in self.left(undoer.wanted) {
+            let item = &entry.effect.item;
+            // Somebody may have restricted a mount to rescue its data.
+            let is_approved = !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
+            if entry.reason.is_none() && Stage::of(item) == stage && is_approved {
+                let undone = self.undo(undoer, &entry, Cause::LeftDocument).await;
+                if !report(&entry, undone) {
+                    return;
+                }
+            }
+        }
     }
 
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
@@ -102,6 +132,9 @@ impl List {
         let is_shared = cause != Cause::NamedByUser && undoer.is_shared(&entry.effect.item);
         if cause == Cause::NamedByUser && entry.is_for_data {
             undoer.save_for_good(&entry.effect.item)?;
+        }
+        if let Item::Unit(name) = &entry.effect.item {
+            self.note_left_unit(undoer, name)?;
         }
         let (reason, has_changed) = match assessment {
             Ok(Assessment::Gone) => (None, false),
@@ -132,8 +165,8 @@ impl List {
         }
         self.keep_own_group(&entry.effect, entry.recipe.clone());
         self.write(undoer.folder).map_err(StepError::Journal)?;
-        if let (Item::File(path), None) = (&entry.effect.item, reason) {
-            undoer.forget_file(path)?;
+        if reason.is_none() {
+            undoer.forget(&entry.effect.item).await?;
         }
         Ok(has_changed)
     }
@@ -145,38 +178,6 @@ impl List {
         let effect = Effect { item, step: undone.step.clone(), value: None };
         let reason = Some("files may belong to its group".to_owned());
         self.add(Entry { effect, recipe, reason, is_shared: false, is_for_data: false });
-    }
-
-    /// For a host that leaves its cluster: undoes what the ledger alone does not. Returns what remains, for people.
-    pub(super) async fn undo_for_good(
-        self,
-        transition: &Transition<'_>,
-        undoer: &Undoer<'_>,
-    ) -> Result<Vec<String>, StepError> {
-        let origins = &Origins { is_protected: self.origins.is_protected, ..Origins::default() };
-        let mut list = self.after(&Transition { origins, ..*transition });
-        let mut remaining = Vec::new();
-        for entry in list.left(&[]) {
-            let item = &entry.effect.item;
-            if entry.is_for_data
-                && let Some(saved) = undoer.save_for_good(item)?
-            {
-                remaining.push(format!("{}: a copy of a file that the data on this host may need", saved.display()));
-            }
-            let is_undone = match item {
-                Item::Command(_) | Item::Reload(_) if entry.effect.value.is_some() && origins.is_protected => {
-                    remaining.push(format!("the effects of {}, whose `undo` could delete data", entry.effect.step));
-                    false
-                }
-                Item::Command(_) | Item::Reload(_) => entry.effect.has_undo() && entry.reason.is_none(),
-                Item::Unit(_) => entry.recipe.is_some(),
-                _ => item.gives_access(),
-            };
-            if is_undone && let Err(error) = list.undo(undoer, &entry, Cause::LeftDocument).await {
-                remaining.push(format!("{item} of {}: {}", entry.effect.step, error.one_line()));
-            }
-        }
-        Ok(remaining)
     }
 
     /// The homes that are kept, and whether the effects of commands are.
@@ -227,30 +228,58 @@ impl Worker {
     /// still there may need the files which would follow. Only access ends regardless.
     pub(super) async fn undo_removed(&self, stage: Stage) -> Result<(), Stop> {
         let undoer = self.shared.undoer(&self.document.steps);
-        let mut list =
-            List::read(undoer.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))?;
-        let is_due = |entry: &&Entry| entry.reason.is_none() && Stage::of(&entry.effect.item) == stage;
+        let mut list = self.list()?;
         let mut result = Ok(());
-        for entry in list.left(undoer.wanted).iter().filter(is_due) {
-            if self.run.replaced().is_cancelled() {
-                return Err(Stop);
-            }
-            let begun = Instant::now();
+        let mut begun = Instant::now();
+        let report = |entry: &Entry, undone: Result<bool, StepError>| {
             let item = entry.effect.item.to_string();
-            // Somebody may have restricted a mount to rescue its data.
-            if matches!(entry.effect.item, Item::MountFlags(_)) && !list.origins.approved.contains(&item) {
-                continue;
-            }
-            match list.undo(&undoer, entry, Cause::LeftDocument).await {
+            match undone {
                 Ok(true) => {
                     self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
                 }
                 Ok(false) => {}
-                Err(error) if stage == Stage::Access => result = Err(self.fail_removal(&item, &error)),
-                Err(error) => return Err(self.fail_removal(&item, &error)),
+                Err(error) => result = Err(self.fail_removal(&item, &error)),
+            }
+            begun = Instant::now();
+            if self.run.replaced().is_cancelled() {
+                result = Err(Stop);
+                return false;
+            }
+            result.is_ok() || stage == Stage::Access
+        };
+        list.undo_stage(&undoer, stage, report).await;
+        result
+    }
+
+    /// Makes the software notice the files that were undone, and then gives the host's units their former state.
+    pub(super) async fn reload_for_removals(&self, attempt: Attempt) -> Result<(), Stop> {
+        let undoer = self.shared.undoer(&self.document.steps);
+        let mut list = self.list()?;
+        for due in list.due_reloads(&undoer) {
+            let item = due.item().to_string();
+            if let Some(step) = due.successor(undoer.wanted).filter(|_| attempt == Attempt::First) {
+                let marked = self.shared.journal(|journal| journal.due(step.id.as_str()));
+                marked.map_err(|error| self.fail_removal(&item, &StepError::Journal(error)))?;
+                list.finish_reload(&due, None);
+                continue;
+            }
+            let begun = Instant::now();
+            match list.run_reload(&undoer, &due, attempt).await.map_err(|error| self.fail_removal(&item, &error))? {
+                None => {
+                    self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
+                }
+                Some(cause) if attempt == Attempt::Last => {
+                    self.run.warn(format!("{} ran once more without its files, and {cause}", due.step));
+                }
+                Some(_) => {}
             }
         }
-        result
+        list.write(undoer.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))?;
+        self.undo_removed(Stage::AfterFiles).await
+    }
+
+    fn list(&self) -> Result<List, Stop> {
+        List::read(&self.shared.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))
     }
 
     /// Whether an `undo` has still to run. It would then take back the work of a new command.
@@ -267,6 +296,8 @@ impl Worker {
         list.entries.retain(|entry| match &entry.effect.item {
             // Each document adds it again.
             Item::MountFlags(_) => false,
+            // Its record is dropped only when it is undone.
+            item @ Item::UnitState(_) => !wanted.contains(item),
             item => !wanted.contains(item) && !matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone)),
         });
         list.write(undoer.folder)
@@ -312,12 +343,15 @@ impl Applier {
         {
             if request.action == KeptAction::Forget {
                 list.remove(&entry.effect.item);
+                if let Some(path) = entry.effect.item.path() {
+                    list.stop_watching(path);
+                }
             } else if let Err(error) = list.undo(&undoer, entry, Cause::NamedByUser).await {
                 failure = Some(entry.kept(&error.one_line()));
                 break;
             }
         }
-        list.write(undoer.folder).map_err(ApplyRefusal::Journal)?;
+        list.run_reloads(&undoer).await.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         // They would be reported with the next step.
         self.shared.machine.take_warnings();
 

@@ -41,6 +41,6 @@ impl Shared {
                 list.undo(&undoer, entry, Cause::LeftCluster).await?;
             }
         }
-        Ok(())
+        list.run_reloads(&undoer).await
     }
 }

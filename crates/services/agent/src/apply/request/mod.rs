@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, StepOutcome};
-use muster_cloudinit::{CloudConfig, StepKind, parse_document};
+use muster_cloudinit::{CloudConfig, Purpose, parse_document};
 use muster_types::Generation;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
@@ -97,6 +97,7 @@ impl Shared {
         done: Vec<Done>,
     ) -> Result<Arc<Run>, ApplyRefusal> {
         request.origins.is_protected |= self.lock().is_protected == Some(true);
+        request.origins.is_earlier = true;
         let mut order = blocking(move || ParsedRequest::read(request)).await??;
         order.document.prunes = true;
         order.done_before = Some(done);
@@ -140,7 +141,7 @@ impl Shared {
 
     /// Records the start of the document and starts it.
     async fn begin(self: &Arc<Self>, order: ParsedRequest) -> Result<Arc<Run>, ApplyRefusal> {
-        let (facts, slots) = self.progress(&order.request.origins);
+        let (facts, _) = self.progress(&order.request.origins);
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, mut document, mut warnings, done_before } = order;
         let mut restricted = Vec::new();
@@ -158,7 +159,8 @@ impl Shared {
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {
-            warnings.extend(plan::left_over(&facts, &slots, &document));
+            let former = self.lock().run.clone();
+            warnings.extend(former.iter().flat_map(|run| plan::left_over(&facts, run.steps(), &document)));
             let opening = Opening {
                 generation: request.generation,
                 hash: request.hash.clone(),
@@ -186,7 +188,7 @@ impl Shared {
         state.restricted = restricted;
         if reload {
             // Recorded in the journal first, so that these steps run even after a crash.
-            for step in document.steps.iter().filter(|step| matches!(step.kind, StepKind::Reload(_))) {
+            for step in document.steps.iter().filter(|step| step.purpose() == Purpose::Service) {
                 state.journal.due(step.id.as_str()).map_err(ApplyRefusal::Journal)?;
             }
         }

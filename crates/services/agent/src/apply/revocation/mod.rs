@@ -95,7 +95,7 @@ impl Worker {
                 StepKind::AuthorizedKeys(keys) => keys.user.clone(),
                 _ => continue,
             };
-            look_up_accounts(&self.shared.machine, kind).await;
+            look_up_accounts(&self.shared.machine, &self.document.steps[index]).await;
             let is_due = slot.outcome == StepOutcome::Pending
                 && self.shared.facts(|facts| facts.done(&slot.id, &slot.hash).is_none())
                 && holders.contains(&user)

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::reserve;
 use super::sessions::Processes;
 use crate::apply::request::blocking;
-use crate::apply::steps::users::people;
+use crate::apply::steps::kinds::users::people;
 use crate::apply::{Applier, ApplyRefusal, Shared};
 
 const FILE: &str = "ended.json";

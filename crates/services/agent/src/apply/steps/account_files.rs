@@ -115,6 +115,13 @@ impl Table {
         self.replace(group, MEMBERS, &members.join(&b','));
     }
 
+    /// The name of the entry with this id, or else the id.
+    pub(super) fn name_of(&self, id: u32) -> String {
+        let id = id.to_string();
+        let row = self.rows.iter().find(|row| row.get(2).is_some_and(|number| number == id.as_bytes()));
+        row.map_or(id, |row| String::from_utf8_lossy(&row[0]).into_owned())
+    }
+
     pub(super) fn numbers(&self) -> BTreeSet<u32> {
         self.rows.iter().filter_map(|row| std::str::from_utf8(row.get(2)?).ok()?.parse().ok()).collect()
     }

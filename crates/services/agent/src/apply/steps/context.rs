@@ -5,14 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_cloudinit::Barred;
+use muster_cloudinit::Step;
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
+use muster_types::host_facts::HostFacts as _;
 use parking_lot::Mutex;
 
 use super::directory::{Answers, Directory};
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
 use crate::apply::subprocess::{Output, StepLog};
+use crate::resources::facts::HostFiles;
 
 /// The node, or in tests a folder in its place.
 #[derive(Debug, Clone)]
@@ -73,9 +76,17 @@ impl Machine {
         self.root == Path::new("/")
     }
 
-    /// Whether systemd is PID 1, checked in the same way as by `sd_booted`.
     pub(in crate::apply) fn has_systemd(&self) -> bool {
-        self.inside("/run/systemd/system").is_dir()
+        self.facts().has_systemd()
+    }
+
+    pub(in crate::apply) fn facts(&self) -> HostFiles<'_> {
+        HostFiles(&self.root)
+    }
+
+    /// The reverse of `inside`.
+    pub(in crate::apply) fn path_on_node(&self, path: &Path) -> String {
+        Path::new("/").join(path.strip_prefix(&self.root).unwrap_or(path)).to_string_lossy().into_owned()
     }
 
     /// The location of an absolute path of the node.
@@ -92,6 +103,7 @@ impl Machine {
 /// The resources for running a step.
 pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) machine: &'a Machine,
+    pub(in crate::apply) step: &'a Step,
     pub(in crate::apply) log: &'a mut StepLog,
     /// Folder for scripts; only root can access it.
     pub(in crate::apply) scratch: &'a Path,

@@ -71,6 +71,16 @@ pub(crate) enum StepError {
     Undo { reason: String },
     #[error("systemd cannot stop it")]
     UnitRuns,
+    #[error("{unit} needs systemd, which this node does not run")]
+    NoSystemd { unit: String },
+    #[error("{unit} does not exist")]
+    NoUnit { unit: String },
+    #[error("{unit} does not start")]
+    UnitFails { unit: String },
+    #[error("the archive for {folder} has the SHA-256 {found}, not {wanted}")]
+    Checksum { folder: String, found: String, wanted: String },
+    #[error("{path} has a part of this repository with another key, and apt refuses to work with both")]
+    OtherSource { path: String },
     #[error("there is no free user or group id")]
     NoNumber,
     #[error("another program holds the lock on the user database")]
@@ -166,6 +176,9 @@ impl StepError {
             Self::TimedOut { .. } => {
                 "set a longer `timeout` if it needs more time; run programs that never end as a service or in the background"
             }
+            Self::NoSystemd { .. } => "use an image such as debian-12",
+            Self::NoUnit { .. } => "correct its name, or add its package or its unit file",
+            Self::OtherSource { .. } => "add the missing components there, or remove that entry",
             Self::Locked => "check which program holds /etc/.pwd.lock, then try again",
             _ => "",
         }

@@ -15,7 +15,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
 use super::StepError;
-use super::undo::{Edit, Ledger};
+use super::undo::{Edit, Ledger, digest};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::safe_path::{SafePath, set_owner_and_mode};
 
@@ -144,7 +144,7 @@ pub(super) fn is_made_at_boot(machine: &Machine, path: &str) -> bool {
     let folder = path.ancestors().skip(1).find(|folder| folder.is_dir());
     let kind = folder.and_then(|folder| statfs(folder).ok()).map(|found| found.filesystem_type());
     let passing = [TMPFS_MAGIC, PROC_SUPER_MAGIC, SYSFS_MAGIC];
-    kind.is_some_and(|kind| passing.contains(&kind)) || super::mounts::is_mount_point(&path)
+    kind.is_some_and(|kind| passing.contains(&kind)) || super::kinds::mount::is_mount_point(&path)
 }
 
 /// Follows symbolic links at the end of a path, as opening it would. Absolute links of the node stay inside its root.
@@ -330,4 +330,18 @@ fn write_in_place(file: &mut File, content: &[u8]) -> io::Result<()> {
 pub(super) fn make_folders(machine: &Machine, path: &Path, ids: Ids) -> Result<(), StepError> {
     Ledger::on(machine).record_folders(path)?;
     SafePath::make(path, ids).map(drop)
+}
+
+/// The digest of a file of the node; empty if it is missing or cannot be read.
+pub(in crate::apply) fn digest_of(machine: &Machine, path: &str) -> String {
+    let content = resolve(machine, path).and_then(|path| read(&path));
+    content.ok().flatten().map(|content| digest(&content)).unwrap_or_default()
+}
+
+/// Deletes a folder that only the agent uses, with its content.
+pub(super) fn remove_tree(path: &Path) -> Result<(), StepError> {
+    match fs_err::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(StepError::write(path)),
+    }
 }

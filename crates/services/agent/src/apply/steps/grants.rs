@@ -6,14 +6,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 
-use muster_cloudinit::{AuthorizedKeys, Grant, GrantKind, Step, StepKind, grants, keys_of};
+use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of};
 
 use super::account_files::is_usable;
 use super::accounts::{Accounts, NO_PASSWORD, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today};
 use super::context::Machine;
-use super::directory::{look_up_accounts, unavailable_directory};
+use super::directory::{look_up, unavailable_directory};
+use super::kinds::users;
 use super::undo::Ledger;
-use super::{StepError, files, users};
+use super::{StepError, files};
 use crate::apply::subprocess;
 
 /// The list of a node.
@@ -113,8 +114,7 @@ impl Grants<'_> {
         steps: &[Step],
         needed: Option<&str>,
     ) -> Result<(), StepError> {
-        let lookup = StepKind::AuthorizedKeys(AuthorizedKeys { user: user.to_owned(), keys: Vec::new() });
-        look_up_accounts(self.machine, &lookup).await;
+        look_up(self.machine, vec![user.to_owned()], Vec::new()).await;
         if self.machine.directory().user(user)?.is_none() {
             return revoke_keys(self.machine, user).await;
         }
@@ -199,8 +199,7 @@ pub(super) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
 }
 
 async fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
-    let step = StepKind::AuthorizedKeys(AuthorizedKeys { user: user.to_owned(), keys: Vec::new() });
-    look_up_accounts(machine, &step).await;
+    look_up(machine, vec![user.to_owned()], Vec::new()).await;
     if machine.directory().user(user)?.is_some() {
         return users::revoke_keys(machine, user);
     }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use muster_cloudinit::{Step, StepKind};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::context::Machine;
@@ -78,51 +77,9 @@ pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) 
     Ok(kept.difference(&running).cloned().collect())
 }
 
-/// The units of recipes in these steps that run, but that somebody has disabled. Their scripts leave a running unit alone.
-pub(in crate::apply) fn disabled(machine: &Machine, steps: &[Step]) -> io::Result<Vec<String>> {
-    let started = steps.iter().filter_map(|step| match &step.kind {
-        StepKind::File(file) if file.starts_unit() => file.unit(),
-        _ => None,
-    });
-    let started: Vec<String> = started.collect();
-    if started.is_empty() {
-        return Ok(Vec::new());
-    }
-
-    let names: Vec<&str> = started.iter().map(String::as_str).collect();
-    let units = show(machine, &names)?.unwrap_or_default();
-    Ok(units.into_iter().filter(|unit| unit.runs && unit.is_disabled).map(|unit| unit.name).collect())
-}
-
 /// Whether a document has started this service on an existing host.
 pub(in crate::apply) fn was_started_by_document(path: &Path, service: &str) -> bool {
     Kept::read(path, "").own.contains(service)
-}
-
-/// The state of a unit of any kind.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct UnitState {
-    pub(super) exists: bool,
-    /// It also counts as active while it starts or stops.
-    pub(super) is_active: bool,
-    pub(super) is_enabled: bool,
-}
-
-pub(super) fn unit_state(machine: &Machine, unit: &str) -> io::Result<UnitState> {
-    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else {
-        return Ok(UnitState::default());
-    };
-    let output = subprocess::command(&program, &["show", "--property=LoadState,ActiveState,UnitFileState", "--", unit])
-        .output()?;
-    if !output.status.success() {
-        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
-    }
-    let has = |line: &str| String::from_utf8_lossy(&output.stdout).lines().any(|found| found == line);
-    Ok(UnitState {
-        exists: !has("LoadState=not-found"),
-        is_active: !(has("ActiveState=inactive") || has("ActiveState=failed")),
-        is_enabled: has("UnitFileState=enabled"),
-    })
 }
 
 /// Whether systemd is still booting the node; services that are not running may start soon.
@@ -150,8 +107,6 @@ struct Unit {
     name: String,
     runs: bool,
     is_enabled: bool,
-    /// A static or generated unit is neither.
-    is_disabled: bool,
 }
 
 /// `None` if there is no systemd.
@@ -172,10 +127,7 @@ fn units(text: &str) -> Vec<Unit> {
             match key {
                 "Id" => value.clone_into(&mut unit.name),
                 "SubState" => unit.runs = value == "running",
-                "UnitFileState" => {
-                    unit.is_enabled = value == "enabled";
-                    unit.is_disabled = value == "disabled";
-                }
+                "UnitFileState" => unit.is_enabled = value == "enabled",
                 _ => {}
             }
         }

@@ -1,6 +1,7 @@
 //! Applies documents to a folder in place of a node, with real shells.
 
 mod commands;
+mod contract;
 mod crash;
 mod day_two;
 mod limits;
@@ -23,6 +24,8 @@ use tokio::sync::mpsc;
 
 use super::{Applier, ApplierConfig};
 use crate::resources::memory_kills::MemoryKills;
+
+pub(super) use contract::Sample;
 
 /// Time limit for everything in these tests.
 const LIMIT: Duration = Duration::from_mins(2);

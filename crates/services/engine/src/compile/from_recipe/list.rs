@@ -94,7 +94,7 @@ fn claims(part: &Role) -> Vec<String> {
     let reloads = sections().filter_map(|section| section.reload.as_ref()?.as_seq()).flatten();
     let reloads = reloads.filter_map(|reload| Some(format!("the reload `{}`", reload.get("name")?.as_str()?)));
     // The others are separate for each recipe, or do the same for both.
-    let steps = part.steps.iter().filter(|step| step.kind.installs() || step.kind.key() == "units");
+    let steps = part.steps.iter().filter(|step| step.kind.installs());
     let steps = steps.map(|step| format!("`{}` of `{}`", step.name.value, step.kind.key()));
     files.chain(ports).chain(reloads).chain(steps).collect()
 }

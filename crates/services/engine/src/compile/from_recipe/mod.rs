@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use muster_api::RecipeRules;
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
-use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Script, StepKind};
+use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Step, StepForm, StepKind};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
@@ -71,8 +71,6 @@ pub(super) struct OfRecipe {
     pub(super) named_values: Entries,
     /// The names of the conditions that hold; one entry for each kind of node.
     pub(super) conditions: Vec<BTreeSet<String>>,
-    /// The scripts of its systemd units, each with its condition.
-    pub(super) units: Vec<(String, Option<String>)>,
 }
 
 /// The numbers are positions in `each`.
@@ -167,19 +165,19 @@ impl FromRecipes {
         self.for_owner.has_rules |= !own.rules.is_empty();
 
         let mut added = Vec::new();
-        for script in function.scripts() {
-            added.extend(of_script(&script));
-            let (kind, timeout) = (script.step.kind, script.step.timeout);
-            let key = NodeValues::key(kind, &function.recipe.name, &script.step.name.value);
-            if matches!(kind, StepKind::Unit { .. }) {
-                own.units.push((script.path, script.step.when.clone()));
-            } else if script.reload().is_none() && !self.for_owner.tasks.iter().any(|task| task.key == key) {
+        for step in function.steps() {
+            let form = function.form_of(step);
+            added.push(of_step(step, &form));
+            let key = NodeValues::key(step.kind, &function.recipe.name, &step.name.value);
+            if let StepForm::Script { path, reload: None, .. } = form
+                && !self.for_owner.tasks.iter().any(|task| task.key == key)
+            {
                 self.for_owner.tasks.push(OwnerTask {
                     key,
-                    path: script.path,
-                    once: kind == StepKind::Once,
-                    irreversible: script.step.irreversible.clone(),
-                    timeout,
+                    path,
+                    once: step.kind == StepKind::Once,
+                    irreversible: step.irreversible.clone(),
+                    timeout: step.timeout,
                 });
             }
         }
@@ -287,33 +285,31 @@ fn function<'r>(recipe: &'r Recipe, role: Option<&str>, span: Span, out: &mut Ve
         .ok()
 }
 
-/// Turns a script into cloud-configs: its file, the reload that runs it, and what it needs.
-fn of_script(script: &Script<'_>) -> Vec<Piece> {
-    let span = script.step.name.span;
+/// Turns a step into a cloud-config. Until the parts are merged, typed steps are among the reloads, which keeps their order.
+fn of_step(step: &Step, form: &StepForm) -> Piece {
+    let span = step.name.span;
     let text = |text: &str| Tree::text(text, span);
-    let file = |path: &str, content: &str, mode| {
-        let content = Verbatim { content: text(content), base64: false };
-        write_file(&Spanned { value: path.to_owned(), span }, content, Some(mode), None)
+    let one = |item: Tree| Tree::seq(vec![item], span);
+    let mut config = Vec::new();
+    if step.kind == StepKind::Pip {
+        config.push(("packages", one(text("python3-venv"))));
+    }
+    let entry = match form {
+        StepForm::Typed(entry) => Some(entry.clone()),
+        StepForm::Script { path, text: script, reload } => {
+            let content = Verbatim { content: text(script), base64: false };
+            let file = write_file(&Spanned { value: path.clone(), span }, content, Some("0700"), None);
+            config.push(("write_files", one(file)));
+            reload.as_ref().map(|name| {
+                let timeout = text(&format!("{}s", step.timeout.as_secs().max(1)));
+                let keys =
+                    [("name", text(name)), ("files", one(text(path))), ("command", text(path)), ("timeout", timeout)];
+                Tree::map(keys, span)
+            })
+        }
     };
-    let mut files = vec![file(&script.path, &script.text, "0700")];
-    files.extend(script.hold().map(|(path, content)| file(&path, &content, "0644")));
-    let mut configs = vec![("write_files", Tree::seq(files, span))];
-    if script.step.kind == StepKind::Pip {
-        configs.push(("packages", Tree::seq(vec![text("python3-venv")], span)));
-    }
-    if let Some(name) = script.reload() {
-        let watched = std::iter::once(text(&script.path)).chain(script.watched.iter().cloned()).collect();
-        let timeout = text(&format!("{}s", script.step.timeout.as_secs().max(1)));
-        let entries = [
-            ("name", text(&name)),
-            ("files", Tree::seq(watched, span)),
-            ("command", text(&script.path)),
-            ("timeout", timeout),
-        ];
-        let reload = with_key(Tree::map(entries, span), "irreversible", script.step.irreversible.as_deref().map(text));
-        configs.push(("muster", Tree::map([("reload", Tree::seq(vec![reload], span))], span)));
-    }
-    configs.into_iter().map(|entry| Piece::of_recipe(Tree::map([entry], span), script.step.when.clone())).collect()
+    config.extend(entry.map(|entry| ("muster", Tree::map([("reload", one(entry))], span))));
+    Piece::of_recipe(Tree::map(config, span), step.when.clone())
 }
 
 /// Turns a part of a recipe into cloud-configs: packages, files, reloads and its own cloud-config.

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use muster_api::{DOCUMENT_BYTES_MAX, NodeFacts};
+use muster_cloudinit::scripted::{Hold, Setup};
 use muster_cloudinit::{CloudConfig, StepKind};
 use muster_doc::{Diagnostic, codes, emit};
 use muster_provider::{ImageContent, SetupScript};
-use muster_recipe::{HOLD_FILE, SETUP_FOLDER};
 use muster_types::{GroupName, NodeName};
 
 use crate::compile::OtherAddresses;
@@ -113,18 +113,18 @@ impl Compiled {
 /// The scripts that install software, and those that keep units from starting when a machine boots from the image.
 fn setup_of(document: &CloudConfig) -> impl Iterator<Item = SetupScript> {
     document.steps.iter().filter_map(|step| {
-        let StepKind::File(file) = &step.kind else { return None };
-        let ((folder, name), text) = (file.path.rsplit_once('/')?, std::str::from_utf8(&file.content).ok()?);
-        if folder == SETUP_FOLDER {
-            return Some(SetupScript { name: name.to_owned(), text: text.to_owned() });
+        if let Some(setup) = Setup::of(step) {
+            return Some(SetupScript { name: setup.name, text: setup.for_image });
         }
-        let unit = folder.rsplit('/').next()?.strip_suffix(".service.d").filter(|_| name == HOLD_FILE)?;
+        let StepKind::Unit(unit) = &step.kind else { return None };
+        let Hold { path, content, .. } = Hold::of(&unit.name);
+        let (folder, _) = path.rsplit_once('/')?;
         // A unit that only the configuration brings cannot start earlier.
-        if document.step(&format!("write_files[{}]", folder.strip_suffix(".d")?)).is_some() {
+        if !unit.can_wait() || document.step(&format!("write_files[{}]", folder.strip_suffix(".d")?)).is_some() {
             return None;
         }
-        let text = format!("mkdir -p '{folder}' && cat > '{}' <<'END'\n{text}END\n", file.path);
-        Some(SetupScript { name: format!("units-{unit}"), text })
+        let text = format!("mkdir -p '{folder}' && cat > '{path}' <<'END'\n{content}END\n");
+        Some(SetupScript { name: format!("units-{}", unit.name.trim_end_matches(".service")), text })
     })
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use muster_doc::Tree;
 use muster_doc::template::Value;
 use muster_types::NodeName;
+use muster_types::StepsVersion;
 
 use crate::compile::context::{ClusterView, Scope, noting};
 use crate::compile::group::Part;
@@ -31,7 +32,7 @@ impl Compiled {
             let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, part.recipe, view) });
             self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)
         };
-        let mut config = self.config(name, group, render, &mut found);
+        let mut config = self.config(name, group, StepsVersion::with_scripts(), render, &mut found);
         super::rules::extract(&mut config, group, group.index_of(name), &mut found);
         found.is_empty().then_some(config)
     }

@@ -11,6 +11,7 @@ mod open_ports;
 mod origins;
 mod reloads;
 mod rules;
+mod steps;
 pub(crate) mod survey;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
 use muster_recipe::System;
 use muster_spec::{HealthSpec, MysqlDatabase, OutsideSpec, read_health};
 use muster_types::NodeName;
+use muster_types::StepsVersion;
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
@@ -95,7 +97,21 @@ impl Compiled {
         Ok(Rendered { document, hash, checks, user_data, outside, left_out: BTreeSet::new(), follows: false, origins })
     }
 
+    /// A node keeps a document with scripts until its next edit, so that an upgrade alone changes no plan.
     pub(super) fn node_config(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<NodeConfig, Vec<Diagnostic>> {
+        let typed = self.node_config_up_to(StepsVersion::CURRENT, name, view)?;
+        let applied = view.node(name.as_str()).and_then(|node| node.values.unversioned_document.clone());
+        let Some(applied) = applied.filter(|_| steps::has_version(&typed.config)) else { return Ok(typed) };
+        let with_scripts = self.node_config_up_to(StepsVersion::with_scripts(), name, view)?;
+        Ok(if written(&with_scripts.config).1 == applied { with_scripts } else { typed })
+    }
+
+    fn node_config_up_to(
+        &self,
+        newest: StepsVersion,
+        name: &NodeName,
+        view: &Arc<ClusterView>,
+    ) -> Result<NodeConfig, Vec<Diagnostic>> {
         let Some((node, group)) = view.node(name.as_str()).and_then(|node| {
             let group = self.groups.get(&node.group)?;
             Some((Arc::clone(node), group))
@@ -111,18 +127,23 @@ impl Compiled {
         let mut out = Vec::new();
         let index = group.index_of(name);
         let mut origins = self.declared_origins(&node, group, view, &mut out);
+        let agent = node.steps_version();
+        let mut unit_checks = vec![Vec::new(); group.recipes.len()];
         let render = |part: &Part| {
-            let rendered = self.templates.render(&part.tree, &scopes[part.recipe], &self.sources);
-            rendered.inspect(|tree| origins::add_part(&mut origins, group, part, tree))
+            let tree = self.templates.render(&part.tree, &scopes[part.recipe], &self.sources)?;
+            origins::add_part(&mut origins, group, part, &tree);
+            unit_checks[part.recipe].extend(steps::step_of(&tree).and_then(|step| steps::check_of(&step, agent)));
+            Ok(tree)
         };
-        let mut config = self.config(name, group, render, &mut out);
+        let mut config = self.config(name, group, agent.min(newest), render, &mut out);
         origins.rules = rules::extract(&mut config, group, index, &mut out);
+        steps::add_version(&mut config);
         let (mut checks, mut outside): (Vec<Check>, Option<ExternalChecks>) = (Vec::new(), None);
         for (at, (recipe, logins)) in group.recipes.iter().zip(scopes).enumerate() {
             // No secrets, since checks are shown to users, and commands are visible in process lists.
             let plain = Value::from_object(scope(at).without_secrets());
             let (mut own, own_outside) =
-                self.checks(recipe, &group.units(at, index), &CheckScopes { plain, logins }, &mut out);
+                self.checks(recipe, &unit_checks[at], &CheckScopes { plain, logins }, &mut out);
             own.retain(|check| !checks.iter().any(|known| known.kind == check.kind));
             checks.append(&mut own);
             outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
@@ -166,6 +187,7 @@ impl Compiled {
         &self,
         name: &NodeName,
         group: &Group,
+        version: StepsVersion,
         mut render: impl FnMut(&Part) -> Result<Tree, Vec<Diagnostic>>,
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
@@ -175,11 +197,21 @@ impl Compiled {
             merged = Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span);
         }
         let index = group.index_of(name);
+        let mut parts = Vec::new();
         for part in group.parts(index) {
             match render(part) {
-                Ok(tree) => merged = merge::merge(merged, tree, out),
+                Ok(tree) => parts.push(steps::RenderedPart { recipe: origins::recipe_of(group, part), tree }),
                 Err(mut found) => out.append(&mut found),
             }
+        }
+        if version == StepsVersion::with_scripts() {
+            steps::as_scripts(&mut parts);
+        }
+        for part in parts {
+            merged = merge::merge(merged, part.tree, out);
+        }
+        if version != StepsVersion::with_scripts() {
+            steps::skip_irreversible_reloads(&mut merged);
         }
         reloads::forget(&mut merged, &group.left_out(index));
         if let Node::Map(entries) = &mut merged.node {
@@ -200,7 +232,7 @@ impl Compiled {
     fn checks(
         &self,
         recipe: &PreparedRecipe,
-        units: &[String],
+        units: &[CheckKind],
         scopes: &CheckScopes,
         out: &mut Vec<Diagnostic>,
     ) -> (Vec<Check>, Option<ExternalChecks>) {
@@ -260,7 +292,7 @@ fn login(MysqlDatabase { name, user, password, .. }: MysqlDatabase) -> MysqlLogi
 }
 
 /// The checks in the order in which they run: cheap ones, and those with the clearest reasons, first.
-fn checks(health: HealthSpec, units: &[String]) -> Vec<Check> {
+fn checks(health: HealthSpec, units: &[CheckKind]) -> Vec<Check> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (timeout_ms, stable_ms) = (milliseconds(health.timeout), milliseconds(health.stable));
     let kinds = health
@@ -268,7 +300,7 @@ fn checks(health: HealthSpec, units: &[String]) -> Vec<Check> {
         .then_some(CheckKind::Agent)
         .into_iter()
         .chain(health.ping.then_some(CheckKind::Ping))
-        .chain(units.iter().map(|script| CheckKind::Command { command: vec![script.clone(), "check".to_owned()] }))
+        .chain(units.iter().cloned())
         .chain(health.ports.into_iter().map(|port| CheckKind::Port { port }))
         .chain(health.urls.into_iter().map(|url| CheckKind::Url { url }))
         .chain(health.commands.into_iter().map(|command| CheckKind::Command { command }))

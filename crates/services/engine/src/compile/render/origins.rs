@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use muster_api::Origins;
-use muster_cloudinit::{Item, items, read_document};
+use muster_cloudinit::{Item, items, read_document, scripted};
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::template::Value;
 use muster_doc::{Diagnostic, Node, Spanned, Tree, codes};
@@ -58,8 +58,16 @@ pub(super) fn add_part(origins: &mut Origins, group: &Group, part: &Part, tree: 
     if let PieceSource::RecipeFile { needed_by_data: Some(is_needed) } = part.source {
         origins.needed_by_data.extend(names.iter().map(|path| (path.clone(), is_needed)));
     }
-    let reloads = values(tree.get("muster").and_then(|own| own.get("reload")), "name");
-    names.extend(reloads.map(|name| Item::Reload(format!("reload[{name}]")).to_string()));
+    if let Some(step) = super::steps::step_of(tree) {
+        names.extend(scripted::names(&step));
+        for effect in step.effects() {
+            names.push(effect.item.to_string());
+            names.extend(effect.item.path().map(str::to_owned));
+        }
+    } else {
+        let reloads = values(tree.get("muster").and_then(|own| own.get("reload")), "name");
+        names.extend(reloads.map(|name| Item::Reload(format!("reload[{name}]")).to_string()));
+    }
 
     // Files are expensive to read, and reloads are valid only together with them.
     let entries = tree.as_map().unwrap_or_default().iter();
@@ -73,7 +81,7 @@ pub(super) fn add_part(origins: &mut Origins, group: &Group, part: &Part, tree: 
     origins.recipes.extend(names.into_iter().map(|name| (name, recipe.clone())));
 }
 
-fn recipe_of<'g>(group: &'g Group, part: &Part) -> Option<&'g String> {
+pub(super) fn recipe_of<'g>(group: &'g Group, part: &Part) -> Option<&'g String> {
     let origin = group.recipes[part.recipe].origin.as_ref()?;
     (part.source != PieceSource::Group).then_some(&origin.recipe)
 }

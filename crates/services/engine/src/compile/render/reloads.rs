@@ -16,7 +16,7 @@ pub(super) fn forget(config: &mut Tree, left_out: &BTreeSet<&str>) {
         let Some(Tree { node: Node::Seq(watched), .. }) = child(item, "files") else { return true };
         let before = watched.len();
         watched.retain(|path| !gone(path));
-        !watched.is_empty() || before == 0
+        !watched.is_empty() || before == 0 || item.get("kind").is_some()
     });
 }
 

@@ -9,6 +9,7 @@ use muster_types::Redacted;
 
 use super::reloads::child;
 use crate::compile::group::Group;
+use crate::compile::merge::kind_of;
 
 pub(super) fn extract(config: &mut Tree, group: &Group, index: u32, out: &mut Vec<Diagnostic>) -> ChangeRules {
     let mut rules = ChangeRules::default();
@@ -27,7 +28,8 @@ pub(super) fn extract(config: &mut Tree, group: &Group, index: u32, out: &mut Ve
     }
     for reload in items(child(config, "muster").and_then(|own| child(own, "reload"))) {
         let reason = take(reload, "irreversible", hint, out);
-        let id = reload.get("name").and_then(Tree::as_str).map(|name| format!("reload[{name}]"));
+        let kind = kind_of(reload).unwrap_or("reload");
+        let id = reload.get("name").and_then(Tree::as_str).map(|name| format!("{kind}[{name}]"));
         rules.irreversible.extend(id.zip(reason));
     }
 
@@ -51,7 +53,7 @@ fn add_role(all: &mut RecipeRules, mut role: RecipeRules) {
     };
 }
 
-fn items(list: Option<&mut Tree>) -> &mut [Tree] {
+pub(super) fn items(list: Option<&mut Tree>) -> &mut [Tree] {
     match list.map(|list| &mut list.node) {
         Some(Node::Seq(items)) => items,
         _ => &mut [],

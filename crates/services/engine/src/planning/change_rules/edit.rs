@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{ConfigPhase, Origins, RecipeRules, RecipeVars, StatusReply};
+use muster_cloudinit::scripted::{for_checks, has_two_ids};
 use muster_cloudinit::{CloudConfig, FileStep, Step, StepId, StepKind, parse_document};
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
@@ -46,13 +47,6 @@ pub(super) fn file_of(step: &Step) -> Option<&FileStep> {
     if let StepKind::File(file) = &step.kind { Some(file) } else { None }
 }
 
-fn path_of(step: &Step) -> Option<&String> {
-    match &step.kind {
-        StepKind::File(FileStep { path, .. }) | StepKind::Absent(path) => Some(path),
-        _ => None,
-    }
-}
-
 impl<'a> Before<'a> {
     pub(crate) fn planned(observation: &'a Observation, replies: &'a Replies, action: &Action) -> Self {
         if matches!(action.verb, Verb::Create | Verb::Replace) {
@@ -73,9 +67,9 @@ impl Edit {
         if rendered.origins.rules.is_empty() && !before.is_rollback {
             return None;
         }
-        let new = parse_document(&rendered.document).ok()?;
+        let new = for_checks(parse_document(&rendered.document).ok()?);
         let old = before.record.and_then(|record| parse_document(record.document.as_ref()?.expose()).ok());
-        let old = old.unwrap_or_default();
+        let old = for_checks(old.unwrap_or_default());
 
         let recorded = before.record.and_then(|record| record.document_hash.as_ref());
         let config = before.status.and_then(|status| status.config.as_ref());
@@ -92,11 +86,8 @@ impl Edit {
         let mut running: Vec<&Step> = Vec::new();
         for step in &new.steps {
             let has_drifted = before.status.is_some_and(|it| it.drifted.iter().any(|id| id == step.id.as_str()));
-            let is_due = match &step.kind {
-                StepKind::File(_) => unrecorded.is_some(),
-                StepKind::Reload(reload) => running.iter().any(|earlier| reload.watches(&earlier.kind)),
-                _ => false,
-            };
+            let is_due =
+                file_of(step).is_some() && unrecorded.is_some() || running.iter().any(|earlier| step.watches(earlier));
             if has_drifted || is_due || !known.contains(&step.hash) {
                 running.push(step);
             }
@@ -126,33 +117,37 @@ impl Edit {
 
     /// The files that the node deletes.
     pub(super) fn deleted(&self) -> BTreeSet<&String> {
-        let wanted: BTreeSet<&String> = self.new.steps.iter().filter_map(path_of).collect();
+        let wanted: BTreeSet<&String> = self.new.steps.iter().filter_map(Step::file).collect();
         let whole = self.old.steps.iter().filter_map(file_of).filter(|file| !file.append).map(|file| &file.path);
         let left = whole.filter(|path| self.new.prunes && !wanted.contains(path));
-        left.chain(self.running().filter(|step| file_of(step).is_none()).filter_map(path_of)).collect()
+        left.chain(self.running().filter(|step| file_of(step).is_none()).filter_map(Step::file)).collect()
     }
 
     pub(super) fn changed_paths(&self) -> BTreeSet<&String> {
-        self.running().filter_map(path_of).chain(self.deleted()).collect()
+        self.running().filter_map(Step::file).chain(self.deleted()).collect()
     }
 
     /// Whether the two documents differ in this file; restoring it after a change by hand does not count.
     pub(super) fn changes_file(&self, path: &String) -> bool {
         let versions = |document: &CloudConfig| -> Vec<_> {
-            document.steps.iter().filter(|step| path_of(step) == Some(path)).map(|step| step.hash.clone()).collect()
+            document.steps.iter().filter(|step| step.file() == Some(path)).map(|step| step.hash.clone()).collect()
         };
         versions(&self.old) != versions(&self.new)
     }
 
     pub(super) fn is_of(&self, recipe: &str, step: &Step) -> bool {
         let has = |name: &String| self.origins.recipes.get(name).is_some_and(|owner| owner == recipe);
-        path_of(step).map_or_else(|| step.effects().iter().any(|effect| has(&effect.item.to_string())), has)
+        step.file().map_or_else(|| step.effects().iter().any(|effect| has(&effect.item.to_string())), has)
     }
 
     /// Whether the node has had the recipe before.
     pub(super) fn has_had(&self, recipe: &str) -> bool {
         self.old_vars.contains_key(recipe)
-            || self.old.steps.iter().any(|step| file_of(step).is_some() && self.is_of(recipe, step))
+            || self
+                .old
+                .steps
+                .iter()
+                .any(|step| (file_of(step).is_some() || has_two_ids(step)) && self.is_of(recipe, step))
     }
 
     /// The recipes with rules whose variables or steps change.

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use muster_cloudinit::{Section, Step, StepKind};
-use muster_recipe::SETUP_FOLDER;
+use muster_cloudinit::{Purpose, Step};
 
 use super::edit::{Edit, file_of};
 use super::finding::{Finding, Verdict};
@@ -12,23 +11,30 @@ use super::finding::{Finding, Verdict};
 pub(super) type Held = BTreeSet<String>;
 
 fn is_runcmd(step: &Step) -> bool {
-    matches!(&step.kind, StepKind::Command(command) if command.section == Section::Run)
+    step.purpose() == Purpose::Command
 }
 
 /// Whether it installs the software of `pip`, `archives` or `repositories`.
 fn is_setup(step: &Step) -> bool {
-    matches!(&step.kind, StepKind::Reload(reload) if reload.text.starts_with(SETUP_FOLDER))
+    step.purpose() == Purpose::Software
 }
 
 /// Whether it comes after all files and commands.
 fn is_final(step: &Step) -> bool {
-    matches!(step.kind, StepKind::Reload(_) | StepKind::FinalMessage(_) | StepKind::PowerState(_))
+    step.purpose() > Purpose::Command
 }
 
 /// Whether a validator may need its result.
 fn provides(step: &Step) -> bool {
-    use StepKind::{Command, Group, Mount, Packages, Upgrade, User};
-    is_setup(step) || matches!(step.kind, Packages(_) | Upgrade | User(_) | Group(_) | Mount(_) | Command(_))
+    match step.purpose() {
+        Purpose::BootCommand
+        | Purpose::Mount
+        | Purpose::Account
+        | Purpose::Packages
+        | Purpose::Command
+        | Purpose::Software => true,
+        Purpose::File | Purpose::Setting | Purpose::Service | Purpose::End => false,
+    }
 }
 
 fn ids<'a>(steps: impl Iterator<Item = &'a Step>) -> Held {
@@ -41,11 +47,10 @@ pub(crate) fn before_files(edit: &Edit) -> Option<Held> {
     let is_held = |step: &Step| match file_of(step) {
         Some(file) => edit.origins.rules.validators.contains_key(&file.path),
         None if is_setup(step) => has_commands,
-        None => is_runcmd(step) || is_final(step) || matches!(step.kind, StepKind::Absent(_)),
+        None => is_runcmd(step) || is_final(step) || step.purpose() == Purpose::File,
     };
-    let only_edits_account = |step: &Step| {
-        matches!(step.kind, StepKind::User(_) | StepKind::Group(_)) && edit.old.step(step.id.as_str()).is_some()
-    };
+    let only_edits_account =
+        |step: &Step| step.purpose() == Purpose::Account && edit.old.step(step.id.as_str()).is_some();
 
     let helps = edit.running().any(|step| provides(step) && !is_held(step) && !only_edits_account(step));
     helps.then(|| ids(edit.new.steps.iter().filter(|step| is_held(step))))
@@ -65,6 +70,6 @@ pub(crate) fn before_reloads(edit: &Edit, findings: &[Finding], is_existing_host
 /// The first phase of `files_first`. It ends before the first step that may need another node's new configuration.
 pub(super) fn only_files(edit: &Edit) -> Held {
     let needs_others =
-        |step: &Step| is_runcmd(step) || is_final(step) || matches!(step.kind, StepKind::Mount(_)) && edit.runs(step);
+        |step: &Step| is_runcmd(step) || is_final(step) || step.purpose() == Purpose::Mount && edit.runs(step);
     ids(edit.new.steps.iter().skip_while(|step| !needs_others(step)))
 }

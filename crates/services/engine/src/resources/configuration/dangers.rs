@@ -1,6 +1,6 @@
 //! Names the commands and deletions of a plan that can destroy data.
 
-use muster_cloudinit::{Class, Step, StepKind};
+use muster_cloudinit::{Absent, Class, Step, StepKind};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
 use muster_types::ResourceKind;
 
@@ -44,7 +44,7 @@ pub(super) fn of_edit(comparison: &Comparison<'_>, prepared: &Prepared, action: 
             StepKind::Command(_) if has_held_undo && step.class == ONCE => {
                 changes.push(change(step.id.as_str(), ON_TOP));
             }
-            StepKind::Absent(path) if !path.starts_with("/etc/") && is_there(path) => {
+            StepKind::Absent(Absent(path)) if !path.starts_with("/etc/") && is_there(path) => {
                 changes.push(change(step.id.as_str(), DELETED));
             }
             _ => {}

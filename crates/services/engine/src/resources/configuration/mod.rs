@@ -7,7 +7,7 @@ mod shared;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use muster_api::{Condition, Removal};
+use muster_api::{Condition, Notice, Removal};
 use muster_cloudinit::{Item, Step, items};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
@@ -17,24 +17,35 @@ pub(crate) use kept::{kept_after, kept_now};
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::EngineError;
 use crate::report::file_changes::Comparison;
+use crate::report::package_notices;
 
 pub(super) struct Configuration;
 
 #[async_trait]
 impl Resource for Configuration {
-    type Seen = ();
+    /// The notices of hosts without a preview. The plan for the nodes has collected the previews.
+    type Seen = BTreeMap<NodeName, Vec<Notice>>;
 
-    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
-        // The plan for the nodes has collected the previews of the agents.
-        Ok(())
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        let has_changes = inputs.prepared.plan.actions().iter().any(|action| action.verb != Verb::Keep);
+        if !has_changes || inputs.engine.config.providers.existing_hosts().is_none() {
+            return Ok(Self::Seen::new());
+        }
+        Ok(package_notices::ask(&Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared)).await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'_>, mut notices: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
         let actions: Vec<&Action> = inputs.prepared.plan.actions().iter().filter(keeps_machine).collect();
         let mut plan = shared::plan(inputs);
         let prepared = inputs.prepared;
         plan.changes.extend(dangers::of_leaving(&inputs.engine.config, &prepared.observation, prepared.plan.actions()));
+        for action in &actions {
+            if let Some(preview) = prepared.previews.of(&action.node) {
+                notices.entry(action.node.clone()).or_default().extend(preview.reply.notices.iter().cloned());
+            }
+        }
+        plan.changes.extend(entries_of(notices));
         if actions.is_empty() {
             return Ok(plan);
         }
@@ -74,6 +85,20 @@ impl Resource for Configuration {
     }
 }
 
+/// One entry for each notice, with all its nodes.
+fn entries_of(notices: BTreeMap<NodeName, Vec<Notice>>) -> impl Iterator<Item = ResourceChange> {
+    let mut grouped: BTreeMap<Notice, Vec<NodeName>> = BTreeMap::new();
+    for (node, notices) in notices {
+        for notice in notices {
+            grouped.entry(notice).or_default().push(node.clone());
+        }
+    }
+    grouped.into_iter().map(|(Notice { item, effect }, nodes)| {
+        let reason = format!("on {}: {effect}", fold(&nodes));
+        ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, item, reason)
+    })
+}
+
 /// The names of the items that these entries of a plan undo.
 pub(crate) fn removed_items(changes: &[ResourceChange]) -> BTreeSet<String> {
     let removes =
@@ -91,6 +116,7 @@ fn from_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Removal> {
             Item::User(_)
             | Item::Group(_)
             | Item::Home(_)
+            | Item::UnitState(_)
             | Item::Package(_)
             | Item::Creation { .. }
             | Item::Hostname { .. } => false,

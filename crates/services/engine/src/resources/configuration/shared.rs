@@ -8,7 +8,7 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use muster_api::{SETTLE_SHARED, SharedRequest};
-use muster_cloudinit::{FileStep, Item, Step, StepKind, keys_of};
+use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, keys_of};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
@@ -96,7 +96,7 @@ fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
             step.effects().iter().any(|effect| effect.item.to_string() == item)
                 || Item::File(path.to_owned()).to_string() == item
         }
-        StepKind::File(FileStep { path: other, .. }) | StepKind::Absent(other) => {
+        StepKind::File(FileStep { path: other, .. }) | StepKind::Absent(Absent(other)) => {
             Path::new(other).file_name() == Path::new(path).file_name()
         }
         _ => false,

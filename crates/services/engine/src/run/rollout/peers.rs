@@ -25,7 +25,7 @@ pub(super) fn recorded_members(records: &BTreeMap<NodeName, NodeRecord>) -> Memb
         group: record.group.clone(),
         addresses: record.addresses.clone(),
         facts: record.facts.clone(),
-        values: NodeValues::of(record.values.clone()),
+        values: NodeValues::of_record(record),
     };
     let joined = records.values().filter(|record| record.facts.is_some());
     Members(joined.map(|record| (record.name.clone(), member(record))).collect())

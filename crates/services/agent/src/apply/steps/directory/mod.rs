@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::Path;
 
-use muster_cloudinit::StepKind;
+use muster_cloudinit::Step;
 use muster_sys::accounts::{Database, Group, User};
 use parking_lot::Mutex;
 
@@ -104,19 +104,15 @@ fn cached<T: Clone>(
     answer.map_err(|reason| StepError::Lookup { name: name.to_owned(), reason })
 }
 
-pub(in crate::apply) async fn look_up_accounts(machine: &Machine, kind: &StepKind) {
-    let (users, groups): (Vec<String>, Vec<String>) = match kind {
-        StepKind::File(file) if let Some(owner) = &file.owner => {
-            (owner.user.iter().cloned().collect(), owner.group.iter().cloned().collect())
-        }
-        StepKind::Group(group) => (group.members.clone(), vec![group.name.clone()]),
-        StepKind::User(user) => {
-            (vec![user.name.clone()], user.groups.iter().chain(&user.primary_group).cloned().collect())
-        }
-        StepKind::Password(password) => (vec![password.user.clone()], Vec::new()),
-        StepKind::AuthorizedKeys(keys) => (vec![keys.user.clone()], Vec::new()),
-        _ => return,
-    };
+pub(in crate::apply) async fn look_up_accounts(machine: &Machine, step: &Step) {
+    let (users, groups) = step.accounts();
+    look_up(machine, users, groups).await;
+}
+
+pub(super) async fn look_up(machine: &Machine, users: Vec<String>, groups: Vec<String>) {
+    if users.is_empty() && groups.is_empty() {
+        return;
+    }
     let machine = machine.clone();
     // If this fails, the step asks by itself.
     tokio::task::spawn_blocking(move || machine.directory().refresh(&users, &groups)).await.ok();

@@ -91,6 +91,7 @@ impl Node {
         let mut running = |_| Ok(());
         let mut context = Context {
             machine: &self.machine,
+            step: &document.steps[index],
             log: &mut log,
             scratch: self.folder.path(),
             limit: Limit::new(Duration::from_mins(1), CancellationToken::new()),
@@ -100,7 +101,7 @@ impl Node {
             running: &mut running,
             note: &mut note,
         };
-        apply(&document.steps[index], &mut context).await
+        apply(&mut context).await
     }
 
     fn holds(&self, text: &str) -> bool {
@@ -331,6 +332,7 @@ async fn an_addition_that_a_crash_cut_is_made_whole_once() {
             };
             let mut context = Context {
                 machine: &node.machine,
+                step: &document.steps[0],
                 log: &mut log,
                 scratch: node.folder.path(),
                 limit: Limit::new(Duration::from_mins(1), CancellationToken::new()),
@@ -340,7 +342,7 @@ async fn an_addition_that_a_crash_cut_is_made_whole_once() {
                 running: &mut |_| Ok(()),
                 note: &mut note,
             };
-            apply(&document.steps[0], &mut context).await.unwrap();
+            apply(&mut context).await.unwrap();
         }
         node.write("f", left);
         let applied = node.step(&document, 0, noted, true).await.unwrap();

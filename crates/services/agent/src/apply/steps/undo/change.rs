@@ -80,6 +80,7 @@ pub(super) enum LinkValue {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
 pub(super) struct FileChange {
     pub(super) path: PathBuf,
     /// Below another mount, the same path is another file.
@@ -93,6 +94,9 @@ pub(super) struct FileChange {
     /// An earlier version has written it, and has not recorded what was there.
     #[serde(default)]
     pub(super) is_origin_unknown: bool,
+    /// Whether the original was the unchanged configuration file of a package.
+    #[serde(default)]
+    pub(super) is_of_package: bool,
     /// The lines of the cluster's block.
     pub(super) block: Option<Vec<String>>,
     /// Whether it had other lines than comments outside of that block.

@@ -15,6 +15,7 @@ use super::ledger::Ledger;
 use crate::apply::steps::StepError;
 use crate::apply::steps::blocks::{Block, has_any, marked};
 use crate::apply::steps::files::{Access, Ids, read_at_most, resolve, write};
+use crate::apply::steps::kinds::software::packages::configuration::is_shipped;
 use crate::apply::steps::safe_path::SafePath;
 
 /// A larger file of an existing host is not changed.
@@ -206,6 +207,7 @@ impl Ledger<'_> {
         let (theirs, _) = file.without_edits(&found.content, false);
         if file.written.is_none() && (file.original.is_some() || !theirs.is_empty()) {
             file.found_written = theirs == content;
+            file.is_of_package = is_shipped(self.machine, &file.path, &theirs);
             file.original = Some((digest(&theirs), found.as_original().1));
             return self.put_backup(&file.key(), &theirs);
         }
@@ -214,13 +216,16 @@ impl Ledger<'_> {
     }
 
     pub(super) fn save_edited(&self, path: &Path, content: &[u8]) -> Result<(), StepError> {
-        let saved = self.save(path, content)?;
+        self.report_saved(path, &self.save(path, content)?)
+    }
+
+    pub(in crate::apply) fn report_saved(&self, path: &Path, saved: &Path) -> Result<(), StepError> {
         self.machine.warn(format!(
             "{} was changed on the host; that version is now {}",
             path.display(),
             saved.display()
         ));
-        let folder = saved.parent().unwrap_or(&saved).display();
+        let folder = saved.parent().unwrap_or(saved).display();
         self.record_remaining(format!("{folder}: edited versions that the cluster has overwritten"))
     }
 
@@ -267,8 +272,8 @@ impl Ledger<'_> {
         }
     }
 
-    /// Returns why the file is not as it was before, if so.
-    pub(super) fn undo_file(&self, file: &FileChange, is_shared: bool) -> Result<Option<&'static str>, StepError> {
+    /// The same as `undo_file`, whatever packages have brought since.
+    pub(super) fn restore_file(&self, file: &FileChange, is_shared: bool) -> Result<Option<&'static str>, StepError> {
         let path = &file.path;
         let _user = FileUser::if_root_is_denied(path, None);
         if self.new_file(path).mount_point != file.mount_point {
@@ -350,7 +355,7 @@ pub(super) fn undo_link(path: &Path, value: &Setting<LinkValue>) -> Result<(), S
 }
 
 /// Removes a folder if it is empty. Returns whether it is gone.
-pub(super) fn undo_folder(path: &Path) -> bool {
+pub(in crate::apply) fn undo_folder(path: &Path) -> bool {
     let _user = FileUser::if_root_is_denied(path, None);
     let remove = |spot: SafePath| fs_err::remove_dir(spot.folder.inside(&spot.name)).err();
     SafePath::find(path)

@@ -10,10 +10,11 @@ use super::change::{Account, Addition, Change, FileChange, MountChange, digest};
 use super::files::{Found, has_entries};
 use super::fstab::{self, FSTAB};
 use super::ledger::{HOME, Ledger};
+use crate::apply::steps::StepError;
 use crate::apply::steps::blocks::Block;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::{Access, Ids, resolve};
-use crate::apply::steps::{StepError, users};
+use crate::apply::steps::kinds::users;
 
 /// A new record would take the cluster's own content for the original.
 pub(in crate::apply) fn require_import(machine: &Machine) -> Result<(), StepError> {
@@ -76,7 +77,7 @@ impl Import<'_> {
                 StepKind::User(user) if users::sudo_file(machine, &user.name) == path => {
                     file.written = Some(vec![digest(users::sudo_rules(user).as_bytes())]);
                 }
-                StepKind::Timezone(zone) if self.is_at("/etc/timezone", path) => {
+                StepKind::Timezone(muster_cloudinit::Timezone(zone)) if self.is_at("/etc/timezone", path) => {
                     file.written = Some(vec![digest(format!("{zone}\n").as_bytes())]);
                     self.ledger.record_remaining(format!("/etc/localtime: the time zone {zone}"))?;
                 }

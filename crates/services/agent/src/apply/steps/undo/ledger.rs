@@ -73,15 +73,19 @@ impl<'a> Ledger<'a> {
             Some(entry) => entry.order,
             None => self.next_order()?,
         };
-        let text = serde_json::to_vec(&Entry { order, change }).map_err(io::Error::other);
-        let text = text.map_err(StepError::write(&path))?;
+        self.write_json(&path, &Entry { order, change })
+    }
+
+    pub(super) fn write_json(&self, path: &Path, value: &impl Serialize) -> Result<(), StepError> {
+        let text = serde_json::to_vec(value).map_err(io::Error::other);
+        let text = text.map_err(StepError::write(path))?;
         if self.is_existing_host {
-            return write_private(&path, &text);
+            return write_private(path, &text);
         }
         // A sync would slow down every new node. If a power failure loses a record, its change is never undone.
-        create_private_dir(&self.folder)
-            .and_then(|()| write_whole(&path, &text, 0o600))
-            .map_err(StepError::write(&path))
+        create_private_dir(path.parent().unwrap_or(&self.folder))
+            .and_then(|()| write_whole(path, &text, 0o600))
+            .map_err(StepError::write(path))
     }
 
     fn next_order(&self) -> Result<usize, StepError> {
@@ -141,18 +145,27 @@ impl<'a> Ledger<'a> {
 
     /// Saves a version of a file for good, and returns where. The same content is saved once.
     pub(super) fn save(&self, path: &Path, content: &[u8]) -> Result<PathBuf, StepError> {
+        let saved = self.saved_path(path, &digest(content))?;
+        write_private(&saved, content).map(|()| saved)
+    }
+
+    /// Where the version of a file with this digest is saved for good.
+    pub(in crate::apply) fn saved_path(&self, path: &Path, digest: &str) -> Result<PathBuf, StepError> {
         let _own = FileUser::own();
         let folder = self.machine.inside(SAVED);
         // Others use the folder above, too, so it is not private.
         folder.parent().map_or(Ok(()), fs_err::create_dir_all).map_err(StepError::write(&folder))?;
         let relative = path.strip_prefix(self.machine.root()).unwrap_or(path).iter();
         let relative: PathBuf = relative.filter(|name| *name != ".." && *name != "/").collect();
-        let saved = folder.join(relative).join(&digest(content)[..12]);
-        write_private(&saved, content).map(|()| saved)
+        Ok(folder.join(relative).join(&digest[..12]))
     }
 }
 
 fn read_entry(path: &Path) -> Result<Option<Entry>, StepError> {
+    read_json(path)
+}
+
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, StepError> {
     let _own = FileUser::own();
     match fs_err::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

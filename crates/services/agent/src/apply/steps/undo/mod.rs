@@ -12,23 +12,27 @@ mod import;
 mod items;
 mod ledger;
 mod mounts;
+mod originals;
+mod records;
 mod restore;
 mod system;
 mod targets;
+mod units;
 
 pub(in crate::apply) use absent::is_present;
 pub(in crate::apply) use change::Account;
 pub(in crate::apply) use change::digest;
 pub(super) use file_user::FileUser;
+pub(super) use files::undo_folder;
 pub(super) use files::{Edit, has_entries};
 pub(super) use ids::reclaim_ids;
 pub(in crate::apply) use import::import;
 pub(super) use import::require_import;
-pub(super) use items::record_unit;
 pub(in crate::apply) use items::{Assessment, Undoer, record_earlier_steps};
 pub(in crate::apply) use ledger::Ledger;
 pub use restore::{Restored, SharedFiles};
 pub(in crate::apply) use restore::{has_shared_files, restore};
+pub(in crate::apply) use system::systemctl;
 
 /// The name of the folder with copies of removed files.
 pub(super) const COPIES: &str = "removed";

@@ -1,4 +1,4 @@
-//! Undoes all recorded changes of a host, the newest first, and lists what remains.
+//! Undoes the records that are left when the items of a leaving host are undone, the newest first, and lists what remains.
 
 use std::path::{Path, PathBuf};
 
@@ -53,7 +53,6 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
     if shared == SharedFiles::Undecided && has_shared_files(machine)? {
         return Ok(None);
     }
-    restored.note(stop_units(machine, &changes).await);
     for change in &changes {
         let sharing = is_shared(change).then_some(shared);
         match undo(&ledger, change, sharing).await? {
@@ -165,23 +164,4 @@ fn undo_file(
     };
     let saved = if file.found_written && sharing.is_some() { None } else { ledger.save_original(file)? };
     Ok(Some(format!("{}: {reason}{}", file.path.display(), saved.map(|text| format!("; {text}")).unwrap_or_default())))
-}
-
-/// Stops and disables the units whose files will be deleted, which would otherwise run on. Returns the failures.
-async fn stop_units(machine: &Machine, changes: &[Change]) -> Vec<String> {
-    let mut remaining = Vec::new();
-    for change in changes {
-        if let Change::File(file) = change
-            && let Ok(name) = file.path.strip_prefix(machine.inside("/etc/systemd/system"))
-            && let Some(name) = name.to_str().filter(|name| !name.contains('/') && !name.contains("@."))
-            && matches!(name.rsplit('.').next(), Some("service" | "socket" | "timer" | "path"))
-            // With a file of a package below it, the unit is not the cluster's.
-            && !["/lib", "/usr/lib"].iter().any(|lib| machine.inside(lib).join("systemd/system").join(name).exists())
-            && file.is_new_and_unchanged()
-            && !systemctl(machine, &["disable", "--now", "--", name]).await
-        {
-            remaining.push(format!("the unit {name}, which could not be stopped"));
-        }
-    }
-    remaining
 }

@@ -18,6 +18,6 @@ pub(super) async fn run(machine: &Machine, name: &str, arguments: &[&str]) -> bo
 }
 
 /// Succeeds on a host without systemd.
-pub(super) async fn systemctl(machine: &Machine, arguments: &[&str]) -> bool {
+pub(in crate::apply) async fn systemctl(machine: &Machine, arguments: &[&str]) -> bool {
     !machine.has_systemd() || run(machine, "systemctl", arguments).await
 }

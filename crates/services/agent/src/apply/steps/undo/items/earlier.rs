@@ -30,7 +30,7 @@ pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) 
                 let mut file = FileChange { is_origin_unknown: true, ..known };
                 if step.append {
                     file.additions.push(Addition::to(b"", &step.content));
-                } else if step.volume().is_some() {
+                } else if step.volume().is_some() || muster_cloudinit::scripted::is_generated(&step.path) {
                     // No image has a file of this name.
                     file.is_origin_unknown = false;
                     file.written = Some(vec![digest(&step.content)]);
@@ -38,10 +38,8 @@ pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) 
                     file.written = Some(Vec::new());
                 }
                 ledger.put(Change::File(Box::new(file)))?;
-                if let Some(unit) = step.unit().filter(|_| step.starts_unit()) {
-                    ledger.put(Change::Unit(unit))?;
-                }
             }
+            StepKind::Unit(unit) => ledger.put(Change::Unit(unit.name.clone()))?,
             StepKind::Mount(mount) => {
                 let line = fstab::line(mount);
                 let target = fstab::target(line.as_bytes()).unwrap_or_default();

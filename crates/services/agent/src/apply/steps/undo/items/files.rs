@@ -26,10 +26,7 @@ impl Undoer<'_> {
         let ledger = self.ledger();
         let path = resolve(self.machine, path)?;
         if is_own && ledger.file(&path)?.is_none() {
-            // An earlier version has written it, so there is no original to bring back.
-            let mut file = ledger.new_file(&path);
-            remember(file.written.get_or_insert_default(), digest(content));
-            return ledger.put(Change::File(Box::new(file)));
+            return ledger.record_own_file(&path, content);
         }
         prepare(self.machine, &path, Edit::Whole(content), Access::public())
     }
@@ -64,6 +61,8 @@ impl Undoer<'_> {
             Assessment::OnRequest("its keys still work, because its earlier content may have keys that were revoked")
         } else if self.ledger().is_shared(&file.path) {
             Assessment::Shared
+        } else if self.ledger().version_of_package(&file).is_some() {
+            Assessment::Undo("it gets the content of its package")
         } else if file.original.is_some() {
             Assessment::Undo("it gets its earlier content back")
         } else {
@@ -149,7 +148,7 @@ impl Undoer<'_> {
     }
 
     /// Removes the folders at and above a path that the cluster has created, as far as they are empty.
-    pub(super) fn remove_empty_folders(&self, path: &Path) -> Result<(), StepError> {
+    pub(in crate::apply) fn remove_empty_folders(&self, path: &Path) -> Result<(), StepError> {
         for folder in self.created_folders(path)? {
             if !undo_folder(folder) {
                 break;
@@ -159,7 +158,7 @@ impl Undoer<'_> {
         Ok(())
     }
 
-    pub(super) fn created_folders<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, StepError> {
+    pub(in crate::apply) fn created_folders<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, StepError> {
         let mut created = Vec::new();
         for folder in path.ancestors() {
             created.extend(self.ledger().get(&Change::Folder(folder.to_owned()).key())?.map(|_| folder));

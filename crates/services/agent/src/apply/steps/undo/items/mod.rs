@@ -2,7 +2,6 @@
 
 mod attributes;
 pub(super) mod copies;
-mod declared_units;
 mod earlier;
 mod files;
 mod settings;
@@ -13,12 +12,13 @@ use std::path::Path;
 use muster_cloudinit::{AccountField, Effect, Item, Package, Packages, Step};
 
 pub(in crate::apply) use earlier::record_earlier_steps;
-pub(in crate::apply) use system::record_unit;
 
 use super::change::Account;
 use super::ledger::Ledger;
+use crate::apply::steps::StepError;
 use crate::apply::steps::context::Machine;
-use crate::apply::steps::{StepError, packages};
+use crate::apply::steps::kinds::software::{installed, packages};
+use crate::apply::steps::kinds::{reload, unit};
 
 const NO_RECORD: &str = "there is no record of what was there before";
 
@@ -70,7 +70,13 @@ impl Undoer<'_> {
             Item::Hostname { .. } => {
                 stays_if(self.has_host_name(value)?, "the file says to leave the name or its file as it is")
             }
-            Item::Unit(name) => self.assess_unit(name),
+            Item::Unit(name) => unit::removal::assess(self, name),
+            Item::UnitState(name) => unit::removal::assess_state(self, name),
+            Item::Software { folder, .. } => installed::removal::assess(self, &effect.item, folder),
+            Item::Processes(step) => {
+                stays_if(reload::has_processes(machine, step), "programs that it has started still run")
+            }
+            Item::FailedReload(_) => Ok(Assessment::Stays("the software may still use the removed files")),
             Item::Timezone => self.assess_timezone(),
             Item::HostsEntry => self.assess_hosts_entry(),
             Item::Setting { user, field } => self.assess_setting(user, *field, value),
@@ -104,6 +110,16 @@ impl Undoer<'_> {
         }
     }
 
+    /// Drops the records of an item of which nothing is left.
+    pub(in crate::apply) async fn forget(&self, item: &Item) -> Result<(), StepError> {
+        if let Item::File(path) = item {
+            self.forget_file(path)?;
+        } else if let Item::UnitState(name) = item {
+            unit::removal::forget(self.machine, name).await?;
+        }
+        Ok(())
+    }
+
     /// For an item that was assessed as `Undo`, `Shared` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
     pub(in crate::apply) async fn undo(&self, effect: &Effect) -> Result<Option<&'static str>, StepError> {
         match &effect.item {
@@ -115,7 +131,9 @@ impl Undoer<'_> {
             Item::KeysFile(user) => return self.undo_keys_file(user),
             Item::MountFlags(point) => return Ok(self.undo_mount_flags(point, effect).await),
             Item::FirstPassword { user, .. } => self.undo_setting(user, AccountField::Password).await?,
-            Item::Unit(name) => self.undo_unit(name).await?,
+            Item::Unit(name) => unit::removal::stop(self.machine, name).await?,
+            Item::UnitState(name) => return unit::removal::restore_state(self, name).await,
+            Item::Software { folder, .. } => return installed::removal::remove(self, &effect.item, folder).await,
             Item::Timezone => self.undo_timezone()?,
             Item::HostsEntry => self.undo_hosts_entry()?,
             Item::Setting { user, field } => self.undo_setting(user, *field).await?,
@@ -125,6 +143,8 @@ impl Undoer<'_> {
             | Item::Home(_)
             | Item::Package(_)
             | Item::Port(_)
+            | Item::Processes(_)
+            | Item::FailedReload(_)
             | Item::Volume(_)
             | Item::Creation { .. }
             | Item::Hostname { .. } => {

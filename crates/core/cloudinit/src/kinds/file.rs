@@ -1,0 +1,122 @@
+//! Declares a whole file, or text that is appended to one.
+
+use std::fmt;
+
+use sha2::{Digest as _, Sha256};
+
+use super::unit::defined_unit;
+use crate::access::{Entry, lines_of};
+use crate::effect::{Item, Items};
+use crate::fingerprint::Fingerprint;
+use crate::kinds::{Declared, Execution, Purpose};
+use crate::step::{Step, StepHash};
+
+/// A script in this folder runs when it leaves the document.
+const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
+/// The group that stores a volume has the file `NAME.exports` with this prefix, even without clients.
+const VOLUME_EXPORTS: &str = "/etc/exports.d/muster-";
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct FileStep {
+    /// Absolute.
+    pub path: String,
+    pub content: Vec<u8>,
+    pub append: bool,
+    /// Permission bits; `None` means 0644, or unchanged for a file that is appended to or that an existing host has.
+    pub mode: Option<u32>,
+    /// `None` means root, or unchanged in the same cases.
+    pub owner: Option<Owner>,
+    pub followed: Followed,
+}
+
+/// Whether a later step of the document writes to the same file, and how.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Followed {
+    No,
+    ByAppend,
+    ByWrite,
+}
+
+/// Names or numbers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Owner {
+    pub user: Option<String>,
+    pub group: Option<String>,
+}
+
+impl fmt::Debug for FileStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FileStep")
+            .field("path", &self.path)
+            .field("content", &String::from_utf8_lossy(&self.content))
+            .field("append", &self.append)
+            .field("mode", &self.mode.map(|mode| format!("{mode:04o}")))
+            .field("owner", &self.owner)
+            .field("followed", &self.followed)
+            .finish()
+    }
+}
+
+impl FileStep {
+    /// A whole file with the default mode and owner.
+    pub fn plain(path: String, content: impl Into<Vec<u8>>) -> Self {
+        Self { path, content: content.into(), append: false, mode: None, owner: None, followed: Followed::No }
+    }
+
+    /// The systemd unit or template that this file defines.
+    pub fn unit(&self) -> Option<String> {
+        defined_unit(&self.path).filter(|_| !self.append).map(str::to_owned)
+    }
+
+    /// The volume whose exports it lists.
+    pub fn volume(&self) -> Option<&str> {
+        self.path.strip_prefix(VOLUME_EXPORTS)?.strip_suffix(".exports")
+    }
+}
+
+impl Declared for FileStep {
+    /// Leaves out whether later steps write to the same file: that does not change what this step does.
+    fn hash(&self) -> StepHash {
+        let mode = self.mode.map(|mode| format!("{mode:o}"));
+        let print = Fingerprint::new("file")
+            .text("path", &self.path)
+            .bytes("content", &self.content)
+            .flag("append", self.append)
+            .optional("mode", mode.as_deref())
+            .flag("owned", self.owner.is_some());
+        let Owner { user, group } = self.owner.clone().unwrap_or(Owner { user: None, group: None });
+        print.optional("user", user.as_deref()).optional("group", group.as_deref()).finish()
+    }
+
+    fn items(&self, _: &Step) -> Items {
+        let path = self.path.clone();
+        let content = if self.append {
+            Item::Addition { path: path.clone(), sha256: hex::encode(Sha256::digest(&self.content)) }
+        } else {
+            Item::File(path.clone())
+        };
+        let mut items = vec![content];
+        items.extend(self.mode.map(|_| Item::Mode(path.clone())));
+        let Owner { user, group } = self.owner.clone().unwrap_or(Owner { user: None, group: None });
+        items.push(Item::Owner { path: path.clone(), user, group });
+        items.extend(self.unit().map(Item::Unit));
+        items.extend(self.volume().map(|name| Item::Volume(name.to_owned())));
+
+        let script = path.strip_prefix(REMOVAL_SCRIPTS).map(|name| {
+            (Item::Reload(format!("on_remove[{name}]")), Some(String::from_utf8_lossy(&self.content).into_owned()))
+        });
+        items.into_iter().map(|item| (item, None)).chain(script).collect()
+    }
+
+    fn access(&self) -> Vec<Entry> {
+        lines_of(self).into_iter().filter_map(|(_, entry)| entry).collect()
+    }
+
+    fn purpose(&self) -> Purpose {
+        Purpose::File
+    }
+
+    fn execution(&self) -> Execution {
+        Execution::Brief
+    }
+}

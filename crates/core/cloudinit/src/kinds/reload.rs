@@ -1,0 +1,119 @@
+//! Declares a command that makes files take effect.
+
+use std::time::Duration;
+
+use muster_doc::{Tree, codes};
+use muster_types::Redacted;
+
+use crate::access::Entry;
+use crate::effect::{Item, Items};
+use crate::fields::{Fields, present};
+use crate::fingerprint::Fingerprint;
+use crate::kinds::{Declared, Execution, ListEntry, Listed, Purpose, Reaction, Watcher};
+use crate::read::shell;
+use crate::step::{Class, Step, StepHash};
+
+/// Longest name of a reload step.
+const NAME_LENGTH_MAX: usize = 64;
+
+/// A command that runs once at first, and again whenever one of its files has been written since its last run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reload {
+    /// Files from `write_files`, absolute and sorted.
+    pub files: Vec<String>,
+    /// Shell text, as in `Command`.
+    pub text: String,
+    /// Time limit; `None` means the default of the executor.
+    pub timeout: Option<Duration>,
+    /// The hashes of the steps that write these files.
+    pub watched: Vec<StepHash>,
+    /// Whether it also runs after it has left together with its files.
+    pub runs_on_removal: bool,
+}
+
+impl Declared for Reload {
+    /// Includes the hashes of the steps that write the files, so that a change to a file changes this step.
+    fn hash(&self) -> StepHash {
+        let watched: Vec<String> = self.watched.iter().map(|hash| hash.as_str().to_owned()).collect();
+        Fingerprint::new("reload")
+            .text("text", &self.text)
+            .list("files", &self.files)
+            .list("watched", &watched)
+            .finish()
+    }
+
+    fn items(&self, step: &Step) -> Items {
+        vec![(Item::Reload(step.id.to_string()), step.undo.clone())]
+    }
+
+    fn access(&self) -> Vec<Entry> {
+        Vec::new()
+    }
+
+    fn purpose(&self) -> Purpose {
+        Purpose::Service
+    }
+
+    fn execution(&self) -> Execution {
+        Execution::Script(self.timeout)
+    }
+}
+
+impl Listed for Reload {
+    const KEYS: &[&str] = &["files", "command", "timeout", "undo", "on_remove"];
+    const CLASS: Class = Class::Once { rerun: true };
+
+    fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
+        let ListEntry { tree, name, files, timeout } = entry;
+        check_name(fields, present(tree, "name")?, &name);
+        match present(tree, "files") {
+            None => fields.missing(tree, "an item of `reload`", "files"),
+            Some(list) if list.as_seq().is_some_and(|items| items.iter().all(Tree::is_null)) => {
+                let message = "a reload step has no `files`, so nothing would ever trigger it again".to_owned();
+                fields.error(codes::READ_EMPTY, list.span, message, "list the files of `write_files` that trigger it");
+            }
+            Some(_) => {}
+        }
+        let runs_on_removal = fields.choice(tree, "on_remove", &[("run", true), ("skip", false)]);
+
+        let Some(command) = present(tree, "command") else {
+            fields.missing(tree, "an item of `reload`", "command");
+            return None;
+        };
+        let text = shell(fields, "command", command).filter(|text| is_command(fields, command, text))?;
+        Some(Self { files, text, timeout, watched: Vec::new(), runs_on_removal })
+    }
+
+    fn link(&mut self, earlier: &[Step]) {
+        let watched = earlier.iter().filter(|step| step.file().is_some_and(|path| self.files.contains(path)));
+        self.watched = watched.map(|step| step.hash.clone()).collect();
+    }
+
+    fn watcher(&self) -> Option<Watcher> {
+        let on_removal = self.runs_on_removal.then(|| Reaction::Command(Redacted::new(self.text.clone())));
+        Some(Watcher { files: self.files.clone(), steps: Vec::new(), on_removal })
+    }
+}
+
+fn check_name(fields: &mut Fields, tree: &Tree, name: &str) {
+    let is_valid = name.len() <= NAME_LENGTH_MAX
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._@-".contains(c));
+    if !is_valid {
+        let message = format!("`{name}` is not a valid name for a reload step");
+        let hint = "use at most 64 letters, digits, dots, dashes, underscores and @, and start with a letter or digit";
+        fields.unsuitable(tree, message, hint);
+    }
+}
+
+fn is_command(fields: &mut Fields, tree: &Tree, text: &str) -> bool {
+    if text.trim().is_empty() {
+        let message = "`command` of a reload step is empty".to_owned();
+        fields.error(codes::READ_EMPTY, tree.span, message, "write a command, such as `systemctl reload nginx`");
+    } else if text.contains('\0') {
+        fields.unsuitable(tree, "`command` contains a NUL byte".to_owned(), "remove it: shells cannot read it");
+    } else {
+        return true;
+    }
+    false
+}

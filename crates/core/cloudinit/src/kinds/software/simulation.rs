@@ -1,0 +1,36 @@
+//! Asks apt or dnf what else an installation would do. Agents and hosts without an agent run the same script.
+
+use muster_types::shell::quote;
+
+use crate::Package;
+
+const SCRIPT: &str = include_str!("simulation.sh");
+
+/// What an installation would do to a package that is installed.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Consequence {
+    pub package: String,
+    /// As text for people.
+    pub effect: String,
+}
+
+/// It changes nothing, and so uses the package lists that the host has.
+pub fn script<'a>(packages: impl IntoIterator<Item = &'a Package>) -> String {
+    let words = packages.into_iter().map(|package| match &package.version {
+        Some(version) => quote(&format!("{}={version}", package.name)),
+        None => quote(&package.name),
+    });
+    format!("set -- {}\n{SCRIPT}", words.collect::<Vec<_>>().join(" "))
+}
+
+pub fn parse(output: &str) -> Vec<Consequence> {
+    let consequence = |line: &str| {
+        let (package, effect) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["removes", package] => (package, "the package manager removes it to install other packages".to_owned()),
+            ["downgrades", package, old, new] => (package, format!("it is downgraded from {old} to {new}")),
+            _ => return None,
+        };
+        Some(Consequence { package: package.to_owned(), effect })
+    };
+    output.lines().filter_map(consequence).collect()
+}

@@ -1,0 +1,62 @@
+# Prints `removes NAME` or `downgrades NAME OLD NEW` for each installed package that the installation of the arguments
+# would affect in that way. An argument is NAME or NAME=VERSION. Changes nothing.
+set -f
+export LC_ALL=C
+
+# Fails if apt cannot install the arguments. Without its caches, apt writes no file.
+simulate() {
+    plan=$(apt-get --simulate --quiet --allow-downgrades -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
+        -o Dir::Log::Planner= install -- "$@" 2>/dev/null) || return
+    printf '%s\n' "$plan" | sed -n 's/^Remv \([^ ]*\).*/removes \1/p'
+}
+
+with_apt() {
+    missing=
+    for package; do
+        name=${package%%[=/]*}
+        case $package in *=*) new=${package#*=} ;; *) new='*' ;; esac
+        old=$(dpkg-query -W -f '${db:Status-Status} ${Version}\n' "$name" 2>/dev/null | sed -n 's/^installed //p')
+        # shellcheck disable=SC2254
+        case $old in
+        '') ;;
+        $new) continue ;;
+        *) if dpkg --compare-versions "${new%%[*?]*}" lt "$old"; then echo "downgrades $name $old $new"; fi ;;
+        esac
+        missing="$missing $package"
+    done
+    # shellcheck disable=SC2086
+    if [ -z "$missing" ] || simulate $missing; then return; fi
+
+    # One package that the lists lack must not hide the effects of the others.
+    versions=$(for package in $missing; do echo "${package%%[=/]*}"; done |
+        xargs apt-cache -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= madison 2>/dev/null | awk '{ print $1; print $1 "=" $3 }')
+    known=$(for package in $missing; do printf '%s\n' "$versions" | grep -xF -m1 -e "$package"; done)
+    # shellcheck disable=SC2086
+    [ -z "$known" ] || simulate $known
+}
+
+# dnf removes only packages that a new one replaces.
+with_dnf() {
+    missing=
+    for package; do
+        package=$(echo "$package" | tr '=' -)
+        rpm --query --quiet -- "$package" || missing="$missing $package"
+    done
+    [ -n "$missing" ] || return
+    # shellcheck disable=SC2086
+    dnf --cacheonly --assumeno --setopt=strict=False install $missing 2>/dev/null | awk '
+        /^[^ ]/ || NF == 0 { section = $1; next }
+        $1 == "replacing" { sub(/\.[^.]*$/, "", $2); if ($2 != name) print "removes", $2; next }
+        /^ [^ ]/ { name = $1; if (NF < 3) { getline rest; $0 = $0 rest } }
+        section == "Downgrading:" && /^ [^ ]/ { print "downgrades", name, $3 }' |
+        while read -r verb name new; do
+            echo "$verb $name ${new:+$(rpm --query --queryformat '%{EVR}' "$name") $new}"
+        done
+}
+
+if command -v apt-get >/dev/null; then
+    with_apt "$@"
+elif command -v dnf >/dev/null; then
+    with_dnf "$@"
+fi
+exit 0

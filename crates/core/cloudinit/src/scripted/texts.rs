@@ -1,0 +1,127 @@
+//! Writes the text of each script. No byte may change: an agent would run the script again, and an image would be rebuilt.
+
+use muster_doc::Tree;
+
+use super::UNITS_DONE;
+use crate::SigningKey;
+
+/// `/opt/app` becomes `opt-app`.
+pub fn slug(name: &str) -> String {
+    name.trim_start_matches('/').replace('/', "-")
+}
+
+/// Sets a shell variable to a text that may be a template, so that its result needs no quoting.
+pub fn assign(variable: &str, text: &str) -> String {
+    format!("{variable}=$(cat <<'END_OF_VALUE'\n{text}\nEND_OF_VALUE\n)")
+}
+
+/// A script that does nothing if the same script has succeeded before.
+pub fn unless_done(name: &str, commands: &str) -> String {
+    format!(
+        r#"#!/bin/sh
+set -eu
+record=/var/lib/muster-setup/{name} sum=$(sha256sum < "$0")
+[ "$(cat $record 2>/dev/null)" != "$sum" ] || exit 0
+{commands}
+mkdir -p /var/lib/muster-setup
+echo "$sum" > $record
+"#
+    )
+}
+
+/// Starts a unit, and restarts it only if its files have changed: the script also runs when another service of the node fails,
+/// and when a new version of this program writes it differently.
+pub(super) fn unit(name: &str, before: &str, watched: &[Tree], reloads: bool) -> String {
+    let before = assign("before", before);
+    let files = assign("files", &watched.iter().filter_map(Tree::as_str).collect::<Vec<_>>().join("\n"));
+    let change = if reloads { "reload-or-restart" } else { "restart" };
+    format!(
+        r#"#!/bin/sh
+set -e
+unit={name}.service record={UNITS_DONE}/{name}
+if [ ! -d /run/systemd/system ]; then
+  echo "$unit needs systemd, which this node does not run: use an image such as debian-12" >&2
+  exit 1
+fi
+if [ "${{1-}}" = check ]; then
+  state=$(systemctl is-active $unit) && exit 0
+  echo "$unit is $state: $(journalctl --quiet --output=cat --lines=2 _SYSTEMD_UNIT=$unit | tr '\n' ' ')"
+  exit 1
+fi
+{files}
+{before}
+sum=$( (printf '%s\n' "$before"; printf '%s\n' "$files" | xargs -d '\n' cat 2>/dev/null) | sha256sum)
+action={change}
+if [ "$(cat $record 2>/dev/null)" = "$sum" ]; then
+  systemctl is-active --quiet $unit && exit 0
+  action=start
+fi
+(eval "$before")
+mkdir -p {UNITS_DONE}
+touch $record
+systemctl daemon-reload
+systemctl reset-failed $unit 2>/dev/null || true
+systemctl enable --quiet $unit
+since=$(date +%s)
+if ! systemctl --quiet $action $unit 2>/dev/null; then
+  echo "$unit does not start:" >&2
+  journalctl --sync || true
+  journalctl --quiet --output=cat --since=@"$since" --unit=$unit | tail -n 18 >&2
+  exit 1
+fi
+echo "$sum" > $record
+"#
+    )
+}
+
+pub(super) fn pip(folder: &str, requirements: &str) -> String {
+    let requirements = assign("requirements", requirements);
+    format!(
+        r#"{requirements}
+python3 -m venv {folder}
+printf '%s\n' "$requirements" > {folder}/requirements.txt
+{folder}/bin/pip install --no-cache-dir --disable-pip-version-check --progress-bar off -r {folder}/requirements.txt"#
+    )
+}
+
+pub(super) fn archive(folder: &str, url: &str, sha256: &str, strip: u16) -> String {
+    let (url, sha256) = (assign("url", url), assign("wanted", sha256));
+    format!(
+        r#"{url}
+{sha256}
+file=$(mktemp -p /var/tmp)
+trap 'rm -f "$file"' EXIT
+curl --fail --silent --show-error --location --retry 3 --output "$file" --url "$url"
+found=$(sha256sum < "$file" | cut -d ' ' -f 1)
+if [ "$found" != "$(echo "$wanted" | tr A-F a-f)" ]; then
+  echo "the archive for {folder} has the SHA-256 $found, not $wanted" >&2
+  exit 1
+fi
+mkdir -p {folder}
+tar --extract --no-same-owner --strip-components={strip} --directory={folder} --file="$file""#
+    )
+}
+
+pub(super) fn repository(name: &str, source: &str, key: &SigningKey, packages: &str) -> String {
+    let keyring = format!("/etc/apt/keyrings/{name}.asc");
+    let key = match key {
+        SigningKey::Url(url) => {
+            let curl = "curl --fail --silent --show-error --location --retry 3 --proto-redir =https";
+            format!("{}\n{curl} --output {keyring} --url \"$url\"", assign("url", url))
+        }
+        SigningKey::Text(text) => format!("{}\nprintf '%s\\n' \"$key\" > {keyring}", assign("key", text)),
+    };
+    let (source, packages) = (assign("source", source), assign("packages", packages));
+    format!(
+        r#"{source}
+{packages}
+mkdir -p /etc/apt/keyrings
+{key}
+chmod 644 {keyring}
+echo "deb [signed-by={keyring}] $source" > /etc/apt/sources.list.d/{name}.list
+export DEBIAN_FRONTEND=noninteractive
+apt-get --quiet --option=APT::Update::Error-Mode=any update
+set -f
+apt-get --quiet --assume-yes --option=Dpkg::Options::=--force-confold --option=DPkg::Lock::Timeout=600 install -- $packages"#
+    )
+}

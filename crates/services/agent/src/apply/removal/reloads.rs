@@ -1,0 +1,266 @@
+//! Runs a reload once more when its files have been deleted or restored, although it has left the document with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_api::{Origins, Removal};
+use muster_cloudinit::Watcher;
+use muster_cloudinit::scripted::only_starts_software;
+use muster_cloudinit::{Effect, Item, Reaction, Step};
+use muster_types::Redacted;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::list::{Entry, List, Transition};
+use crate::apply::journal::StepDetails;
+use crate::apply::steps::kinds::{reload, unit};
+use crate::apply::steps::undo::{Ledger, Undoer};
+use crate::apply::steps::{Machine, StepError};
+use crate::apply::steps::{digest_of, holds};
+use crate::apply::subprocess;
+
+/// A reload may wait for a service that has left.
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// The part of the list that concerns reloads. Later versions must be able to read it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Reloads {
+    waiting: Vec<Waiting>,
+    /// The ids of the current reloads and units that have ever run. The journal forgets that whenever one is due.
+    have_run: BTreeSet<String>,
+    /// The cluster's units that have left while reloads were waiting.
+    left_units: BTreeSet<String>,
+}
+
+/// A step that has watched files, and waits until they are undone.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Waiting {
+    pub(super) step: String,
+    recipe: Option<String>,
+    reaction: Reaction,
+    /// Each path with the digest that it had when it left.
+    files: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::apply) enum Attempt {
+    /// Before the commands, which may need a port that it frees. If it fails, it stays due.
+    First,
+    /// After the steps, which may have started its service.
+    Last,
+}
+
+impl Waiting {
+    /// The step of the document that takes its place.
+    pub(super) fn successor<'a>(&self, steps: &'a [Step]) -> Option<&'a Step> {
+        steps.iter().find(|step| {
+            step.id.as_str() == self.step
+                || match (step.kind.watcher().and_then(|watcher| watcher.on_removal), &self.reaction) {
+                    (Some(Reaction::Unit { name, .. }), Reaction::Unit { name: former, .. }) => name == *former,
+                    (reaction, former) => reaction.as_ref() == Some(former),
+                }
+        })
+    }
+
+    /// The name that plans and lists give it.
+    pub(super) fn item(&self) -> Item {
+        Item::FailedReload(match &self.reaction {
+            Reaction::Command(_) => self.step.clone(),
+            Reaction::Unit { name, .. } => format!("reload[{name}]"),
+        })
+    }
+}
+
+impl List {
+    /// Notes which of the old steps have to run when their files are undone. The entries of the transition must be there.
+    pub(super) fn note_reloads(&mut self, transition: &Transition<'_>, old_origins: &Origins) {
+        let new = &transition.new.steps;
+        let still_watched: BTreeSet<String> =
+            new.iter().filter_map(|step| step.kind.watcher()).flat_map(|watcher| watcher.files).collect();
+        let leaving = self.pending_paths(new);
+        for step in transition.old {
+            let Some(Watcher { mut files, on_removal, .. }) = step.kind.watcher() else { continue };
+            let id = step.id.to_string();
+            if transition.has_reached(step) {
+                self.reloads.have_run.insert(id.clone());
+            }
+            let mut names = step.effects().into_iter().map(|effect| effect.item).chain([Item::Reload(id.clone())]);
+            let recipe = names.find_map(|item| old_origins.recipes.get(&item.to_string())).cloned();
+            // An `undo` says by itself how the step is taken back.
+            if step.undo.is_some() || !self.reloads.have_run.contains(&id) {
+                continue;
+            }
+            if transition.new.step(&id).is_none() {
+                self.list_started(transition.machine, &id, recipe.as_ref());
+            }
+
+            let is_skipped = recipe.as_ref().is_some_and(|recipe| only_starts_software(recipe, &id));
+            let Some(reaction) = on_removal.filter(|_| !is_skipped) else { continue };
+            let is_restored = |path: &String| self.origins.is_earlier && !still_watched.contains(path);
+            files.retain(|path| leaving.contains(path) || is_restored(path));
+            let mut files: BTreeMap<_, _> =
+                files.into_iter().map(|path| (path.clone(), digest_of(transition.machine, &path))).collect();
+            for earlier in self.reloads.waiting.extract_if(.., |waiting| waiting.step == id) {
+                files.extend(earlier.files);
+            }
+            self.reloads.waiting.push(Waiting { step: id, recipe, reaction, files });
+        }
+        self.reloads.have_run.retain(|id| transition.new.step(id).is_some());
+        self.drop_finished();
+    }
+
+    /// Muster cannot know whether anything else needs what a reload has started, so that is only listed.
+    fn list_started(&mut self, machine: &Machine, id: &str, recipe: Option<&String>) {
+        let units = reload::started_units(machine, id).into_iter().map(Item::Unit);
+        for item in units.chain([Item::Processes(id.to_owned())]) {
+            if !self.has(&item) {
+                self.add(Entry::kept_for(
+                    "a reload has started it",
+                    Effect { item, step: id.to_owned(), value: None },
+                    recipe.cloned(),
+                ));
+            }
+        }
+    }
+
+    /// Is called before a unit is stopped, while the ledger still says whose it is.
+    pub(super) fn note_left_unit(&mut self, undoer: &Undoer<'_>, name: &str) -> Result<(), StepError> {
+        if self.reloads.waiting.is_empty() || !Ledger::on(undoer.machine).owns_unit(name)? {
+            return Ok(());
+        }
+        self.reloads.left_units.insert(name.to_owned());
+        self.write(undoer.folder).map_err(StepError::Journal)
+    }
+
+    /// The files that have left, and are not undone yet.
+    fn pending_paths(&self, steps: &[Step]) -> BTreeSet<String> {
+        let left = self.left(steps).into_iter().map(|entry| entry.effect.item);
+        left.filter(|item| !matches!(item, Item::Mode(_) | Item::Owner { .. }))
+            .filter_map(|item| item.path().map(str::to_owned))
+            .collect()
+    }
+
+    /// The reloads that are due, each with only its changed files. Forgets the files that are as they were.
+    pub(super) fn due_reloads(&mut self, undoer: &Undoer<'_>) -> Vec<Waiting> {
+        let pending = self.pending_paths(undoer.wanted);
+        let mut due = Vec::new();
+        for waiting in &mut self.reloads.waiting {
+            waiting.files.retain(|path, digest| pending.contains(path) || digest_of(undoer.machine, path) != *digest);
+            let mut changed = waiting.clone();
+            changed.files.retain(|path, _| !pending.contains(path));
+            due.extend(Some(changed).filter(|changed| !changed.files.is_empty()));
+        }
+        self.drop_finished();
+        due
+    }
+
+    /// The entries of a plan for the reloads that would run after these removals.
+    pub(super) fn predict_reloads(&self, undoer: &Undoer<'_>, removals: &[Removal]) -> Vec<Removal> {
+        let pending = self.pending_paths(undoer.wanted);
+        let changes = |(path, digest): (&String, &String)| {
+            if pending.contains(path) {
+                return removals.iter().any(|removal| removal.path.as_ref() == Some(path));
+            }
+            let is_written =
+                |step: &Step| step.file() == Some(path) && !holds(undoer.machine, &step.kind, &StepDetails::default());
+            digest_of(undoer.machine, path) != *digest || undoer.wanted.iter().any(is_written)
+        };
+        let due = self
+            .reloads
+            .waiting
+            .iter()
+            .filter(|waiting| waiting.successor(undoer.wanted).is_none() && waiting.files.iter().any(changes));
+        let entry = |waiting: &Waiting| {
+            let effect = match &waiting.reaction {
+                Reaction::Command(_) => "it runs once more, after its files are undone",
+                Reaction::Unit { name, .. }
+                    if Ledger::on(undoer.machine).owns_unit(name).unwrap_or(false)
+                        && self.has(&Item::Unit(name.clone())) =>
+                {
+                    return None;
+                }
+                Reaction::Unit { reloaded, .. } if reloaded.is_empty() => {
+                    "the unit restarts after its files are undone"
+                }
+                Reaction::Unit { .. } => "the unit is reloaded after its files are undone",
+            };
+            Some(super::removal(&waiting.item(), effect))
+        };
+        due.filter_map(entry).collect()
+    }
+
+    /// Returns the cause if it has failed. After the last attempt, that is listed as kept.
+    pub(super) async fn run_reload(
+        &mut self,
+        undoer: &Undoer<'_>,
+        due: &Waiting,
+        attempt: Attempt,
+    ) -> Result<Option<String>, StepError> {
+        let machine = undoer.machine;
+        let current = due.successor(undoer.wanted).and_then(|step| step.kind.watcher()?.on_removal);
+        let result = match (&due.reaction, &current) {
+            (_, Some(Reaction::Command(text))) | (Reaction::Command(text), _) => {
+                let wanted = self.wanted(undoer.wanted);
+                let left: Vec<&String> = self
+                    .reloads
+                    .left_units
+                    .iter()
+                    .filter(|name| !wanted.contains(&Item::Unit((*name).clone())))
+                    .collect();
+                let command = reload::script_command(machine, &undoer.folder.join("shell"), &due.step, text.expose())?;
+                let blocked = unit::removal::block(machine, &left).await?;
+                let result = subprocess::run_until(command, Instant::now() + TIMEOUT).await;
+                unit::removal::unblock(machine, &blocked).await?;
+                result
+            }
+            (Reaction::Unit { name, reloaded }, _) => {
+                unit::removal::refresh(machine, name, due.files.keys().all(|path| reloaded.contains(path))).await
+            }
+        };
+        if result.is_ok() || attempt == Attempt::Last {
+            self.finish_reload(due, result.as_ref().err());
+            self.write(undoer.folder).map_err(StepError::Journal)?;
+        }
+        Ok(result.err())
+    }
+
+    pub(super) fn finish_reload(&mut self, due: &Waiting, failure: Option<&String>) {
+        self.remove(&Item::Reload(due.step.clone()));
+        self.remove(&due.item());
+        if let Some(cause) = failure {
+            // Its output may contain secrets.
+            let cause = format!("it {}", cause.split(": ").next().unwrap_or(cause));
+            let effect = Effect { item: due.item(), step: due.step.clone(), value: Some(Redacted::new(cause.clone())) };
+            self.add(Entry::kept_for(&cause, effect, due.recipe.clone()));
+        }
+        for waiting in self.reloads.waiting.iter_mut().filter(|waiting| waiting.step == due.step) {
+            waiting.files.retain(|path, _| !due.files.contains_key(path));
+        }
+        self.drop_finished();
+    }
+
+    /// Outside of a run, for the files that have been undone.
+    pub(super) async fn run_reloads(&mut self, undoer: &Undoer<'_>) -> Result<(), StepError> {
+        for attempt in [Attempt::First, Attempt::Last] {
+            for due in self.due_reloads(undoer) {
+                self.run_reload(undoer, &due, attempt).await?;
+            }
+        }
+        self.write(undoer.folder).map_err(StepError::Journal)
+    }
+
+    /// The file now belongs to the host.
+    pub(super) fn stop_watching(&mut self, path: &str) {
+        for waiting in &mut self.reloads.waiting {
+            waiting.files.remove(path);
+        }
+        self.drop_finished();
+    }
+
+    fn drop_finished(&mut self) {
+        self.reloads.waiting.retain(|waiting| !waiting.files.is_empty());
+        if self.reloads.waiting.is_empty() {
+            self.reloads.left_units.clear();
+        }
+    }
+}

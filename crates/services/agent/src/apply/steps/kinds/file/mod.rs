@@ -1,0 +1,82 @@
+//! Writes a whole file, or appends to one.
+
+pub(in crate::apply) mod append;
+pub(in crate::apply) mod found;
+
+use async_trait::async_trait;
+use muster_cloudinit::FileStep;
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access};
+
+use crate::apply::journal::StepDetails;
+use crate::apply::steps::files::Access;
+use crate::apply::steps::kinds::unless;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::safe_path::SafePath;
+use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::{Applied, Context, Machine, StepError, files};
+#[cfg(test)]
+use crate::apply::tests::Sample;
+
+#[async_trait]
+impl Applies for FileStep {
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
+        let holds = if self.append {
+            append::holds(machine, self, done.unwrap_or(&StepDetails::default()))?
+        } else {
+            files::holds(machine, self)?
+        };
+        Ok(unless(holds, &self.path, "is written"))
+    }
+
+    fn forecast(&self, machine: &Machine) -> Forecast {
+        Forecast::of_checks([check_path(machine, self), Access::of(machine, self).map(drop)])
+    }
+
+    async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
+        let machine = context.machine;
+        Ledger::on(machine).record_target(machine.inside(&self.path))?;
+        let applied =
+            if self.append { append::apply(self, context)? } else { Applied::changed(files::apply(machine, self)?) };
+        warn_of_unread_settings(machine, self);
+        Ok(applied)
+    }
+
+    #[cfg(test)]
+    fn sample() -> Sample {
+        Sample {
+            documents: [
+                r#"write_files: [{path: /srv/d/a, content: one}, {path: /srv/list, append: true, content: "1\n"}]"#,
+                r#"write_files: [{path: /srv/d/a, content: two}, {path: /srv/list, append: true, content: "2\n"}]"#,
+            ],
+            setup: "echo 0 > srv/list",
+            existing: "mkdir srv/d; echo theirs > srv/d/a",
+            by_hand: "echo edited > srv/d/a",
+            probe: "cat srv/list srv/d/a",
+            shows: ["0 1 one", "0 2 two"],
+            kept: &[],
+        }
+    }
+}
+
+fn check_path(machine: &Machine, file: &FileStep) -> Result<(), StepError> {
+    let path = files::resolve(machine, &file.path)?;
+    SafePath::find(&path)?.map(|spot| spot.found()).transpose()?;
+    let existing = path.ancestors().find(|above| above.exists());
+    let is_read_only = existing.is_some_and(|existing| access(existing, AccessFlags::W_OK) == Err(Errno::EROFS));
+    if is_read_only && !files::holds(machine, file).unwrap_or(false) {
+        return Err(StepError::write(&path)(Errno::EROFS.into()));
+    }
+    Ok(())
+}
+
+/// Older systems have no such folder in the settings of sshd, so `ssh_pwauth` would have no effect.
+fn warn_of_unread_settings(machine: &Machine, file: &FileStep) {
+    let ignores =
+        |settings: String| !settings.lines().any(|line| line.trim_start().to_lowercase().starts_with("include"));
+    if file.path.starts_with("/etc/ssh/sshd_config.d/")
+        && fs_err::read_to_string(machine.inside("/etc/ssh/sshd_config")).is_ok_and(ignores)
+    {
+        machine.warn(format!("sshd does not read {}: add `Include sshd_config.d/*.conf` to its settings", file.path));
+    }
+}

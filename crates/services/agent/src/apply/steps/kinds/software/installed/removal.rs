@@ -1,0 +1,145 @@
+//! Deletes the unchanged files of a manifest, and says why others stay.
+
+use std::path::Path;
+
+use muster_cloudinit::Item;
+use tokio::task::yield_now;
+
+use super::{Content, Entry, Installed, Name, Stage, is_empty, move_into_place};
+use crate::apply::steps::kinds::software::archive::DOWNLOADS;
+use crate::apply::steps::kinds::software::pip;
+use crate::apply::steps::safe_path::{Folder, SafePath};
+use crate::apply::steps::undo::undo_folder;
+use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
+use crate::apply::steps::{StepError, files};
+
+pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item, folder: &str) -> Result<Assessment, StepError> {
+    let installed = Installed::read(undoer.machine, item, folder)?;
+    let manifest = &installed.manifest;
+    let is_unrecorded =
+        manifest.has_unrecorded && !manifest.entries.values().any(|entry| entry.is_own) && !is_empty(&installed.folder);
+    if is_unrecorded || matches!(manifest.stage, Stage::New | Stage::Removed) {
+        return Ok(installed.remainder(undoer)?.map_or(Assessment::Gone, Assessment::Stays));
+    }
+    Ok(if Ledger::on(undoer.machine).is_shared(&installed.folder) {
+        Assessment::OnRequest("other nodes may use it on a shared file system")
+    } else {
+        Assessment::Undo("the unchanged files that the cluster has installed are deleted")
+    })
+}
+
+/// Returns why something stays, if so.
+pub(in crate::apply) async fn remove(
+    undoer: &Undoer<'_>,
+    item: &Item,
+    folder: &str,
+) -> Result<Option<&'static str>, StepError> {
+    let mut installed = Installed::read(undoer.machine, item, folder)?;
+    if matches!(item, Item::Software { kind, .. } if kind == "pip") && installed.manifest.stage == Stage::Changing {
+        pip::record_interrupted(&mut installed)?;
+    }
+    installed.write(Stage::Changing)?;
+    files::remove_tree(&installed.staging_path())?;
+    files::remove_tree(&installed.private_path(DOWNLOADS))?;
+    installed.delete(|_, _| true).await?;
+    undoer.remove_empty_folders(&installed.folder)?;
+
+    installed.write(Stage::Removed)?;
+    let remainder = installed.remainder(undoer)?;
+    if remainder.is_none() {
+        Ledger::on(undoer.machine).remove_record(&installed.key)?;
+    }
+    Ok(remainder)
+}
+
+impl Installed<'_> {
+    /// Takes the chosen entries off the node and out of the manifest. Those that have to stay keep their entries.
+    pub(in crate::apply) async fn delete(
+        &mut self,
+        is_chosen: impl Fn(&Name, &Entry) -> bool,
+    ) -> Result<(), StepError> {
+        let chosen = self.manifest.entries.iter().rev().filter(|(name, entry)| is_chosen(name, entry));
+        for name in chosen.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            if self.delete_one(&name, &self.manifest.entries[&name])? {
+                self.manifest.entries.remove(&name);
+            }
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Returns whether nothing of the cluster is left at the path.
+    fn delete_one(&self, name: &Name, entry: &Entry) -> Result<bool, StepError> {
+        let path = self.path(name);
+        if !entry.is_own {
+            return Ok(true);
+        }
+        if entry.content == Content::Folder {
+            return Ok(undo_folder(&path));
+        }
+        let spot = match SafePath::find(&path) {
+            // A user has put a link or a file in the place of a folder.
+            Err(StepError::Link { .. } | StepError::Read { .. }) => return Ok(false),
+            spot => spot?,
+        };
+        let backup = self.backup_path(name);
+        let has_backup = entry.original.is_some() && Content::at(&backup)?.is_some();
+        if entry.original.is_some() && !has_backup {
+            return Ok(true);
+        }
+        let exists = Content::at(&path)?.is_some();
+        if exists && !entry.content.is_at(&path)? {
+            if has_backup {
+                self.save_original(&path, &backup)?;
+            }
+            return entry.original.as_ref().map_or(Ok(false), |original| original.is_at(&path));
+        }
+
+        if has_backup {
+            move_into_place(&backup, &path)?;
+        } else if let Some(spot) = spot {
+            remove_bytecode(&path);
+            if exists {
+                spot.folder.remove(&spot.name).map_err(StepError::write(&path))?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// The backup would be lost when the host leaves.
+    fn save_original(&self, path: &Path, backup: &Path) -> Result<(), StepError> {
+        let saved = self.save(path, backup)?;
+        let text = format!("{}: the version from before the cluster is {}", path.display(), saved.display());
+        Ledger::on(self.machine).record_remaining(text)
+    }
+
+    fn remainder(&self, undoer: &Undoer<'_>) -> Result<Option<&'static str>, StepError> {
+        let mut left = self.manifest.entries.iter().filter(|(name, _)| self.path(name).symlink_metadata().is_ok());
+        let is_own_folder = undoer.created_folders(&self.folder)?.contains(&self.folder.as_path());
+        Ok(if is_empty(&self.folder) {
+            None
+        } else if self.manifest.has_unrecorded {
+            Some("an earlier version has not recorded which files it installed")
+        } else if left.clone().any(|(_, entry)| entry.content != Content::Folder) {
+            Some("some of its files were changed after the cluster installed them")
+        } else {
+            let has_others = left.next().is_some() || is_own_folder && self.manifest.stage == Stage::Removed;
+            has_others.then_some("its folder has files that it has not installed")
+        })
+    }
+}
+
+/// Python compiles `NAME.py` into `__pycache__/NAME.TAG.pyc`. What cannot be deleted keeps its folder listed.
+fn remove_bytecode(source: &Path) {
+    let Some(stem) = source.file_stem().filter(|_| source.extension() == Some("py".as_ref())) else { return };
+    let cache = source.with_file_name("__pycache__");
+    let Ok(Some(folder)) = Folder::find(&cache) else { return };
+    let prefix = [stem.as_encoded_bytes(), b"."].concat();
+    for entry in fs_err::read_dir(&cache).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        if name.as_encoded_bytes().starts_with(&prefix) && name.as_encoded_bytes().ends_with(b".pyc") {
+            folder.remove(&name).ok();
+        }
+    }
+    undo_folder(&cache);
+}

@@ -1,0 +1,70 @@
+//! Installs software: packages, repositories, archives and virtual environments.
+
+mod archive;
+pub(in crate::apply) mod installed;
+pub(in crate::apply) mod packages;
+mod pip;
+mod repository;
+
+use std::io;
+use std::path::Path;
+
+use muster_cloudinit::scripted::Setup;
+use muster_cloudinit::{Step, StepKind};
+
+use crate::apply::shell;
+use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::{Context, Machine, StepError, files};
+use crate::apply::subprocess;
+
+/// Who has run a generated script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::apply) enum Installer {
+    ImageBuilder,
+    OlderAgent,
+}
+
+/// Starts the records of software that a script has installed, so that it is not installed again. Does nothing for a step
+/// that has its records.
+pub(in crate::apply) fn adopt(machine: &Machine, step: &Step, installer: Installer) -> Result<(), StepError> {
+    let Some(setup) = Setup::of(step) else { return Ok(()) };
+    let Some(record) = files::read(&machine.inside(&setup.record_path()))? else { return Ok(()) };
+    let hash = setup.has_written(&String::from_utf8_lossy(&record)).then(|| step.hash.to_string());
+    let is_of_image = installer == Installer::ImageBuilder && Ledger::of(machine).is_none() && hash.is_some();
+    if let StepKind::Archive(archive) = &step.kind {
+        archive::adopt(machine, archive, hash, files::read(&machine.inside(&setup.listing_path()))?.as_deref())
+    } else if let StepKind::Pip(pip) = &step.kind {
+        pip::adopt(machine, pip, hash, is_of_image)
+    } else if let StepKind::Repository(repository) = &step.kind {
+        repository::adopt(machine, repository, hash)
+    } else {
+        Ok(())
+    }
+}
+
+/// From now on, only the agent's own records count.
+fn take_over(context: &Context<'_>) -> Result<(), StepError> {
+    let machine = context.machine;
+    adopt(machine, context.step, Installer::ImageBuilder)?;
+    let paths = Setup::of(context.step).into_iter().flat_map(|setup| [setup.record_path(), setup.listing_path()]);
+    paths.into_iter().try_for_each(|path| Ledger::on(machine).discard_file(&machine.inside(&path)))
+}
+
+/// The URL may contain a secret, so curl gets it in a file.
+async fn download(context: &mut Context<'_>, url: &str, to: &Path, options: &[&str]) -> Result<(), StepError> {
+    let settings = context.scratch.join("curl");
+    let url = url.trim().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+    shell::write_private(&settings, &format!("url = \"{url}\"\n")).map_err(StepError::write(&settings))?;
+
+    let [settings, to] = [settings.as_path(), to].map(Path::to_string_lossy);
+    let arguments =
+        ["--fail", "--silent", "--show-error", "--location", "--retry", "3", "--config", &settings, "--output", &to];
+    subprocess::succeed(context, "curl", &[&arguments, options].concat()).await
+}
+
+/// Runs on a separate thread, so that the agent can answer requests meanwhile.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StepError> + Send + 'static,
+) -> Result<T, StepError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| StepError::Journal(io::Error::other(error)))?
+}

@@ -1,0 +1,58 @@
+//! Checks packages with rpm, and installs them with dnf, or with yum on older systems.
+
+use std::process::Stdio;
+
+use muster_cloudinit::{Package, Packages};
+
+use super::{run_unlocked, spelled};
+use crate::apply::steps::StepError;
+use crate::apply::steps::context::{Context, Machine};
+use crate::apply::subprocess;
+
+/// dnf waits for its own locks, but not for those of rpm, whose database has one of two places.
+const LOCKS: [&str; 2] = ["/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
+
+pub(super) fn missing<'a>(machine: &Machine, packages: &'a Packages) -> Result<Vec<&'a Package>, StepError> {
+    let program = machine.find("rpm").unwrap_or_default();
+    let finds = |arguments: &[&str]| {
+        let mut query = subprocess::command(&program, &["--query", "--quiet"]);
+        let status = query.args(arguments).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        status.map(|status| status.success()).map_err(StepError::read(&program))
+    };
+    let mut missing = Vec::new();
+    for package in &packages.packages {
+        let is_installed = finds(&["--", &spelled(package, '-')])?
+            || package.version.is_none() && finds(&["--whatprovides", "--", &package.name])?;
+        missing.extend((!is_installed).then_some(package));
+    }
+    Ok(missing)
+}
+
+pub(super) async fn install(names: &[String], context: &mut Context<'_>) -> Result<(), StepError> {
+    // Packages such as `epel-release` and `centos-release-nfs-ganesha5` add the repositories of the others.
+    let (first, others): (Vec<&str>, _) =
+        names.iter().map(String::as_str).partition(|name| name.split('-').skip(1).any(|word| word == "release"));
+    for names in [first, others].into_iter().filter(|names| !names.is_empty()) {
+        run(context, &names.join(", "), &[&["install"], names.as_slice()].concat()).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn run(context: &mut Context<'_>, what: &str, arguments: &[&str]) -> Result<(), StepError> {
+    let Some((name, program)) = ["dnf", "yum"].into_iter().find_map(|name| Some((name, context.machine.find(name)?)))
+    else {
+        return Err(StepError::NoPackageManager { packages: what.to_owned() });
+    };
+    let options = ["--assumeyes", "--setopt=exit_on_lock=False", "--setopt=skip_missing_names_on_install=False"];
+    // dnf refuses the option without which yum ignores unknown names.
+    let options = if name == "yum" { &options[..] } else { &options[..2] };
+    match run_unlocked(context, &LOCKS, || subprocess::command(&program, &[options, arguments].concat())).await? {
+        0 => Ok(()),
+        code => Err(StepError::Exit { program: format!("{name} {}", arguments[0]), code }),
+    }
+}
+
+/// `None` if rpm finds nothing.
+pub(super) fn query(machine: &Machine, arguments: &[&str]) -> Option<String> {
+    subprocess::output_of(subprocess::command(&machine.find("rpm")?, &[&["--query"], arguments].concat())).ok()
+}

@@ -1,0 +1,98 @@
+//! Lists the packages of a virtual environment and their files, from the `RECORD` that pip writes for each.
+
+use std::path::Component;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use crate::apply::steps::{StepError, files};
+
+/// What `python3 -m venv` creates, besides pip itself and the paths with Python's version.
+const SKELETON: [&str; 9] = [
+    "pyvenv.cfg",
+    "lib64",
+    "include",
+    "bin/python",
+    "bin/python3",
+    "bin/activate",
+    "bin/activate.csh",
+    "bin/activate.fish",
+    "bin/Activate.ps1",
+];
+
+/// An installed package.
+pub(super) struct Distribution {
+    /// In lower case, with underscores.
+    pub(super) name: String,
+    pub(super) version: String,
+    /// Its folder `NAME-VERSION.dist-info`, relative to the environment.
+    pub(super) metadata: PathBuf,
+}
+
+pub(super) struct RecordedFile {
+    /// Relative to the environment.
+    pub(super) path: PathBuf,
+    pub(super) size: Option<u64>,
+    pub(super) sha256: Option<String>,
+}
+
+impl Distribution {
+    pub(super) fn of(metadata: PathBuf) -> Option<Self> {
+        // Packages may have copies of others in their own folders.
+        metadata.parent().filter(|folder| folder.ends_with("site-packages"))?;
+        let (name, version) = metadata.file_name()?.to_str()?.strip_suffix(".dist-info")?.rsplit_once('-')?;
+        Some(Self { name: name.to_lowercase().replace(['-', '.'], "_"), version: version.to_owned(), metadata })
+    }
+
+    /// What installs it again. One that came from a URL must not be looked up in an index, where others may own its name.
+    pub(super) fn requirement(&self, folder: &Path) -> String {
+        if folder.join(&self.metadata).join("direct_url.json").exists() {
+            return format!("--requirement={}/requirements.txt", folder.display());
+        }
+        format!("{}=={}", self.name, self.version)
+    }
+
+    /// Leaves out bytecode, which Python rewrites, and paths outside of the environment.
+    pub(super) fn files(&self, folder: &Path) -> Result<Vec<RecordedFile>, StepError> {
+        let text = files::read(&folder.join(&self.metadata).join("RECORD"))?.unwrap_or_default();
+        let file = |line: &str| {
+            let [size, hash, name] = line.rsplitn(3, ',').collect::<Vec<_>>()[..] else { return None };
+            let mut path = self.metadata.parent()?.to_owned();
+            for part in Path::new(name.trim_matches('"')).components() {
+                match part {
+                    Component::Normal(part) if part != "__pycache__" => path.push(part),
+                    Component::ParentDir if path.pop() => {}
+                    _ => return None,
+                }
+            }
+            let sha256 = hash.strip_prefix("sha256=").and_then(|hash| URL_SAFE_NO_PAD.decode(hash).ok());
+            Some(RecordedFile { path, size: size.parse().ok(), sha256: sha256.map(hex::encode) })
+        };
+        Ok(String::from_utf8_lossy(&text).lines().filter_map(file).collect())
+    }
+}
+
+pub(super) fn distributions(folder: &Path) -> Vec<Distribution> {
+    let sites = pythons(folder).map(|python| Path::new("lib").join(python).join("site-packages"));
+    let entries = sites.flat_map(|site| names_in(folder.join(&site)).map(move |name| site.join(name)));
+    entries.filter_map(Distribution::of).collect()
+}
+
+/// The paths of the environment itself that exist.
+pub(super) fn skeleton(folder: &Path) -> Vec<String> {
+    let mut paths = SKELETON.map(str::to_owned).to_vec();
+    for python in pythons(folder) {
+        paths.extend([format!("bin/{python}"), format!("include/{python}"), format!("lib/{python}/site-packages")]);
+    }
+    paths.retain(|path| folder.join(path).symlink_metadata().is_ok());
+    paths
+}
+
+fn pythons(folder: &Path) -> impl Iterator<Item = String> {
+    names_in(folder.join("lib")).filter(|name| name.starts_with("python"))
+}
+
+fn names_in(folder: PathBuf) -> impl Iterator<Item = String> {
+    fs_err::read_dir(folder).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok())
+}

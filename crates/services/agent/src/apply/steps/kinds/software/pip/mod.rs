@@ -1,0 +1,239 @@
+//! Creates and updates a virtual environment in place, so that a failure of pip leaves the former packages working.
+
+mod environment;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use async_trait::async_trait;
+use environment::{Distribution, distributions, skeleton};
+use muster_cloudinit::Pip;
+
+use super::installed::{Content, Installed, Name, Stage, sha256_of};
+use super::{blocking, take_over};
+use crate::apply::journal::StepDetails;
+use crate::apply::shell;
+use crate::apply::steps::files::resolve;
+use crate::apply::steps::kinds::line_differences;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::{Applied, Context, Machine, StepError, files};
+use crate::apply::subprocess;
+#[cfg(test)]
+use crate::apply::tests::Sample;
+
+const NEEDED: &str = include_str!("needed.py");
+const INSTALL: [&str; 7] =
+    ["-I", "-m", "pip", "install", "--no-cache-dir", "--disable-pip-version-check", "--progress-bar=off"];
+
+#[async_trait]
+impl Applies for Pip {
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
+        let file = self.requirements_file();
+        let found = files::read(&resolve(machine, &file.path)?)?.unwrap_or_default();
+        let wanted: Vec<String> = String::from_utf8_lossy(&file.content).lines().map(str::to_owned).collect();
+        let mut differences = line_differences(&file.path, "the requirement", &found, &wanted);
+        if done.is_some() {
+            differences.extend(Installed::read(machine, &self.item(), &self.folder)?.differences(&self.overridden)?);
+        }
+        Ok(differences)
+    }
+
+    fn forecast(&self, _: &Machine) -> Forecast {
+        Forecast::default()
+    }
+
+    async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
+        let machine = context.machine;
+        take_over(context)?;
+        let mut installed = Installed::read(machine, &self.item(), &self.folder)?;
+        let ignored = [&self.overridden[..], &context.memo.adjusted_paths].concat();
+        if installed.is_of(context.step) && installed.differences(&ignored)?.is_empty() {
+            return files::apply(machine, &self.requirements_file()).map(Applied::changed);
+        }
+
+        let damaged = prepare(&mut installed, &ignored)?;
+        files::apply(machine, &self.requirements_file())?;
+        let folder = installed.folder.to_string_lossy().into_owned();
+        subprocess::succeed(context, "python3", &["-m", "venv", &folder]).await?;
+        run_pip(&installed, &["-r", &format!("{folder}/requirements.txt")], context).await?;
+
+        let needed = needed(&installed).await;
+        let is_needed = |package: &Distribution| needed.as_ref().is_none_or(|needed| needed.contains(&package.name));
+        let (staying, leaving): (Vec<_>, Vec<_>) = distributions(&installed.folder).into_iter().partition(is_needed);
+        // pip takes a package for complete as long as it has its metadata.
+        for package in staying.iter().filter(|package| damaged.contains(&package.metadata)) {
+            reinstall(self, &installed, package, context).await?;
+        }
+
+        record(&mut installed, &leaving)?;
+        let former = std::mem::take(&mut installed.manifest.entries);
+        record(&mut installed, &staying)?;
+        let new = std::mem::replace(&mut installed.manifest.entries, former);
+        installed.write(Stage::Changing)?;
+        installed.delete(|name, _| !new.contains_key(name)).await?;
+        installed.replace_entries(new);
+        installed.complete(context.step).await?;
+        Ok(Applied::changed(true))
+    }
+
+    #[cfg(test)]
+    fn sample() -> Sample {
+        Sample {
+            documents: [
+                "steps: [{kind: pip, name: /srv/env, requirements: [app==1, old==1]}]",
+                "steps: [{kind: pip, name: /srv/env, requirements: [app==2]}]",
+            ],
+            setup: "stand_in python3",
+            existing: "mkdir srv/env; echo theirs > srv/env/requirements.txt; touch srv/env/data",
+            by_hand: "echo edited > srv/env/lib/python3.11/site-packages/app.py",
+            probe: "cat srv/env/lib/*/*/*.py",
+            shows: ["app-1 old-1", "app-2"],
+            kept: &[],
+        }
+    }
+}
+
+/// Notes what others have installed, and saves changed files, which pip would overwrite. Returns the metadata folders of
+/// the packages that have changed or missing files.
+fn prepare(installed: &mut Installed<'_>, ignored: &[String]) -> Result<BTreeSet<PathBuf>, StepError> {
+    if installed.manifest.stage != Stage::Changing {
+        note_others(installed);
+    }
+    installed.manifest.has_unrecorded &= installed.folder.exists();
+
+    let mut damaged = BTreeSet::new();
+    for package in distributions(&installed.folder) {
+        // An interrupted run may have installed another version since.
+        if !installed.manifest.entries.contains_key(&Name::of(&package.metadata)) {
+            continue;
+        }
+        for name in package.files(&installed.folder)?.iter().map(|file| Name::of(&file.path)) {
+            if let Some(entry) = installed.manifest.entries.get(&name)
+                && !ignored.contains(&installed.machine.path_on_node(&installed.path(&name)))
+                && installed.damage(&name, entry)?.is_some()
+            {
+                installed.save_edited(&name)?;
+                damaged.insert(package.metadata.clone());
+            }
+        }
+    }
+    installed.write(Stage::Changing).map(|()| damaged)
+}
+
+fn note_others(installed: &mut Installed<'_>) {
+    let own = installed.manifest.entries.iter().filter(|(_, entry)| entry.is_own).map(|(name, _)| name.path());
+    let own: BTreeSet<String> = own
+        .map(|path| {
+            Distribution::of(path.clone()).map_or_else(|| path.to_string_lossy().into_owned(), |package| package.name)
+        })
+        .collect();
+    let found =
+        distributions(&installed.folder).into_iter().map(|package| package.name).chain(skeleton(&installed.folder));
+    installed.manifest.of_others = found.filter(|name| !own.contains(name)).collect();
+}
+
+async fn reinstall(
+    pip: &Pip,
+    installed: &Installed<'_>,
+    package: &Distribution,
+    context: &mut Context<'_>,
+) -> Result<(), StepError> {
+    // The options choose the index, and may contain its password.
+    let options =
+        pip.requirements.lines().map(str::trim).filter(|line| line.starts_with('-') && !line.starts_with("--hash"));
+    let mut text: String = options.flat_map(|line| [line, "\n"]).collect();
+    text.extend([&package.requirement(&installed.folder), "\n"]);
+    let path = context.scratch.join("requirements.txt");
+    shell::write_private(&path, &text).map_err(StepError::write(&path))?;
+    run_pip(installed, &["--force-reinstall", "--no-deps", "-r", &path.to_string_lossy()], context).await
+}
+
+async fn run_pip(installed: &Installed<'_>, arguments: &[&str], context: &mut Context<'_>) -> Result<(), StepError> {
+    let command = subprocess::command(&installed.folder.join("bin/python3"), &[&INSTALL, arguments].concat());
+    match subprocess::run(context, command).await? {
+        0 => Ok(()),
+        code => Err(StepError::Exit { program: "pip install".to_owned(), code }),
+    }
+}
+
+/// The names of the packages that the requirements or the packages of others need. `None` if that is unknown.
+async fn needed(installed: &Installed<'_>) -> Option<BTreeSet<String>> {
+    let mut command = subprocess::command(&installed.folder.join("bin/python3"), &["-I", "-c", NEEDED]);
+    command.arg(installed.folder.join("requirements.txt")).args(&installed.manifest.of_others);
+    let output = blocking(move || subprocess::output_of(command)).await;
+    if output.is_err() && !installed.manifest.entries.is_empty() {
+        installed
+            .machine
+            .warn("packages that are no longer required stay, since some requirements have no name".to_owned());
+    }
+    Some(output.ok()?.lines().map(str::to_owned).collect())
+}
+
+/// Adds the environment itself and the files of these packages to the manifest, unless it has them.
+fn record(installed: &mut Installed<'_>, packages: &[Distribution]) -> Result<(), StepError> {
+    for path in skeleton(&installed.folder) {
+        add(installed, Path::new(&path), &path, None)?;
+    }
+    for package in packages {
+        for file in package.files(&installed.folder)? {
+            add(installed, &file.path, &package.name, file.size.zip(file.sha256))?;
+        }
+    }
+    Ok(())
+}
+
+/// `part` is what the file belongs to, and `recorded` its size and hash according to pip.
+fn add(
+    installed: &mut Installed<'_>,
+    path: &Path,
+    part: &str,
+    recorded: Option<(u64, String)>,
+) -> Result<(), StepError> {
+    let name = Name::of(path);
+    if installed.manifest.entries.contains_key(&name) {
+        return Ok(());
+    }
+    installed.add_existing(path, !installed.manifest.of_others.contains(part))?;
+    if let Some(Content::File { size, sha256, .. }) =
+        installed.manifest.entries.get_mut(&name).map(|entry| &mut entry.content)
+    {
+        *sha256 = match recorded {
+            Some((recorded_size, hash)) if recorded_size == *size => Some(hash),
+            _ => Some(sha256_of(&installed.folder.join(path))?),
+        };
+    }
+    Ok(())
+}
+
+/// Adds what pip has installed for a step that has not ended.
+pub(super) fn record_interrupted(installed: &mut Installed<'_>) -> Result<(), StepError> {
+    let mut packages = distributions(&installed.folder);
+    packages.retain(|package| !installed.manifest.entries.contains_key(&Name::of(&package.metadata)));
+    for package in &packages {
+        for file in package.files(&installed.folder)? {
+            installed.manifest.entries.remove(&Name::of(&file.path));
+        }
+    }
+    record(installed, &packages)
+}
+
+/// `hash`: that of the step, if the script has installed these very requirements.
+pub(super) fn adopt(machine: &Machine, pip: &Pip, hash: Option<String>, is_of_image: bool) -> Result<(), StepError> {
+    let mut installed = Installed::read(machine, &pip.item(), &pip.folder)?;
+    if installed.manifest.stage != Stage::New {
+        return Ok(());
+    }
+    let ledger = Ledger::on(machine);
+    if is_of_image {
+        ledger.record_own_folder(&installed.folder)?;
+    } else {
+        note_others(&mut installed);
+        installed.manifest.has_unrecorded = true;
+    }
+    let file = pip.requirements_file();
+    ledger.record_own_file(&resolve(machine, &file.path)?, &file.content)?;
+    let packages = distributions(&installed.folder);
+    record(&mut installed, &packages)?;
+    installed.write(hash.map_or(Stage::Changing, Stage::Complete))
+}

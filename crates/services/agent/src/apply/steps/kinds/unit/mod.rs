@@ -1,0 +1,249 @@
+//! Starts, restarts, stops and masks systemd units.
+
+mod preparation;
+mod record;
+pub(in crate::apply) mod removal;
+
+use std::path::Path;
+
+use async_trait::async_trait;
+use muster_api::Difference;
+use muster_cloudinit::{Unit, UnitState};
+use muster_types::Timestamp;
+
+pub(in crate::apply) use preparation::{adopt, is_held, prepare};
+use record::{Record, inputs};
+
+use super::reload::run_script;
+use crate::apply::journal::StepDetails;
+use crate::apply::shell::SHELL;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::systemd::{self, Status};
+use crate::apply::steps::{Applied, Context, Machine, StepError};
+use crate::apply::steps::{services, undo};
+use crate::apply::subprocess;
+#[cfg(test)]
+use crate::apply::tests::Sample;
+
+/// Prints what the unit `$0` has logged since the time `$1`.
+const JOURNAL: &str = r#"echo "$0 does not start:"; journalctl --sync
+journalctl --quiet --output=cat --since=@"$1" --unit="$0" | tail -n 18"#;
+
+/// What a unit needs to reach its declared state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Unmask,
+    Enable,
+    Start,
+    Reload,
+    Restart,
+    Stop,
+    Disable,
+    Mask,
+}
+
+impl Action {
+    /// The command of `systemctl`, and the words for a plan.
+    fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Unmask => ("unmask", "is unmasked"),
+            Self::Enable => ("enable", "is enabled"),
+            Self::Start => ("start", "is started"),
+            Self::Reload => ("reload-or-restart", "is reloaded"),
+            Self::Restart => ("restart", "is restarted"),
+            Self::Stop => ("stop", "is stopped"),
+            Self::Disable => ("disable", "is disabled"),
+            Self::Mask => ("mask", "is masked"),
+        }
+    }
+}
+
+#[async_trait]
+impl Applies for Unit {
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
+        let status = systemd::status(machine, &self.name)?;
+        let mut actions = state_actions(self, &status);
+        if done.is_some()
+            && actions.contains(&Action::Start)
+            && !is_held(machine, &self.name)
+            && services::is_starting(machine)
+        {
+            return Ok(Vec::new());
+        }
+        if self.state == UnitState::Running && status.is_active() {
+            if done.is_none() {
+                actions.push(if self.reloads { Action::Reload } else { Action::Restart });
+            } else if status.id != self.name {
+                // The step's hash covers only the drop-ins that have the name of the alias.
+                let record = Record::read(machine, &self.name)?.unwrap_or_default();
+                let now = inputs(machine, self, &status.id);
+                actions.extend(
+                    record.changes(&now).into_iter().any(|path| is_implied(self, path)).then_some(Action::Restart),
+                );
+            }
+        }
+        Ok(actions.into_iter().map(|action| Difference::new(&self.name, action.words().1)).collect())
+    }
+
+    fn forecast(&self, machine: &Machine) -> Forecast {
+        Forecast::of_checks([require_systemd(machine, self)])
+    }
+
+    async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
+        let machine = context.machine;
+        require_systemd(machine, self)?;
+        let mut record = Record::read(machine, &self.name)?.unwrap_or_default();
+        let status = systemd::status(machine, &self.name)?;
+        let mut applied = Applied::changed(true);
+        let change = change_action(machine, self, &status, &record);
+        let is_failing = status.activity != "active" && !self.is_template();
+        let starts = self.state == UnitState::Running && (is_failing || change.is_some());
+        for text in self.before.iter().filter(|_| starts) {
+            applied.output = Some(run_script(context, &format!("set -e\n{text}")).await?);
+        }
+
+        record.waits = false;
+        record.is_switched_off = self.state != UnitState::Running;
+        record.is_stale |= starts && change.is_some();
+        record.write(machine, &self.name)?;
+        preparation::release(machine, &self.name).await?;
+        if starts || record.is_switched_off {
+            systemctl(context, &["daemon-reload"]).await?;
+        }
+        let status = set_state(self, context).await?;
+        if starts {
+            let now = inputs(machine, self, &status.id);
+            if record.started_with.is_some()
+                && status.file_state == "enabled"
+                && record.changes(&now).iter().any(|path| has_install_section(machine, path))
+            {
+                systemctl(context, &["reenable", "--", &status.id]).await?;
+            }
+            start(self, change.unwrap_or(Action::Start), &status, context).await?;
+            record.started_with = Some(now);
+            record.is_stale = false;
+            record.last_change = systemd::status(machine, &self.name)?.last_change;
+            record.write(machine, &self.name)?;
+        }
+        Ok(applied)
+    }
+
+    #[cfg(test)]
+    fn sample() -> Sample {
+        Sample {
+            documents: [
+                "write_files: [{path: /srv/app, content: one}], steps: [{kind: units, name: app.service, files: [/srv/app]}]",
+                "write_files: [{path: /srv/app, content: two}], steps: [{kind: units, name: app.service, files: [/srv/app]}, {kind: units, name: old.timer, state: masked}]",
+            ],
+            setup: "stand_in systemctl; mkdir -p run/systemd/system units; bin/systemctl start old.timer",
+            existing: "echo theirs > srv/app; bin/systemctl start app.service",
+            by_hand: "bin/systemctl stop app.service; bin/systemctl unmask old.timer",
+            probe: "cd units; ls; cat app.service.active",
+            shows: [
+                "app.service.active app.service.enabled old.timer.active one",
+                "app.service.active app.service.enabled old.timer.masked two",
+            ],
+            kept: &["unit:app.service"],
+        }
+    }
+}
+
+fn require_systemd(machine: &Machine, unit: &Unit) -> Result<(), StepError> {
+    if machine.has_systemd() { Ok(()) } else { Err(StepError::NoSystemd { unit: unit.name.clone() }) }
+}
+
+/// In the order in which they run.
+fn state_actions(unit: &Unit, status: &Status) -> Vec<Action> {
+    let is_off = unit.state != UnitState::Running;
+    let starts = !is_off && !unit.is_template();
+    let is_disabled = matches!(status.file_state.as_str(), "disabled" | "enabled-runtime");
+    let actions = [
+        (Action::Unmask, status.is_masked && unit.state != UnitState::Masked),
+        (Action::Enable, starts && is_disabled),
+        (Action::Start, starts && !status.is_active()),
+        (Action::Disable, is_off && status.is_enabled()),
+        // A socket or timer could start it again before it is masked.
+        (Action::Mask, !status.is_masked && unit.state == UnitState::Masked),
+        (Action::Stop, is_off && status.is_active()),
+    ];
+    actions.into_iter().filter(|(_, is_needed)| *is_needed).map(|(action, _)| action).collect()
+}
+
+/// What makes changed files and software take effect, if there are any.
+fn change_action(machine: &Machine, unit: &Unit, status: &Status, record: &Record) -> Option<Action> {
+    let now = inputs(machine, unit, &status.id);
+    let changes = record.changes(&now);
+    // Commands may have configured a service that its package had started.
+    let is_new_service = record.started_with.is_none() && unit.name.ends_with(".service") && !unit.is_template();
+    if changes.is_empty() && !record.is_stale && !is_new_service {
+        return None;
+    }
+    let reloads = unit.reloads && !changes.into_iter().any(|path| is_implied(unit, path));
+    Some(if reloads { Action::Reload } else { Action::Restart })
+}
+
+/// Whether it is a drop-in or unit file that `files` does not list. A reload would not apply it.
+fn is_implied(unit: &Unit, path: &String) -> bool {
+    path.starts_with("/etc/systemd/system/") && !unit.files.contains(path)
+}
+
+fn has_install_section(machine: &Machine, path: &str) -> bool {
+    path.starts_with("/etc/systemd/system/")
+        && fs_err::read_to_string(machine.inside(path)).is_ok_and(|text| text.contains("[Install]"))
+}
+
+/// Does everything but the start. Returns the status from before, as far as a mask does not hide it.
+async fn set_state(unit: &Unit, context: &mut Context<'_>) -> Result<Status, StepError> {
+    let mut status = systemd::status(context.machine, &unit.name)?;
+    if state_actions(unit, &status).contains(&Action::Unmask) {
+        systemctl(context, &["unmask", "--", &status.id]).await?;
+        status = systemd::status(context.machine, &unit.name)?;
+    }
+    if !status.exists && unit.state == UnitState::Running {
+        return Err(StepError::NoUnit { unit: unit.name.clone() });
+    }
+    for action in state_actions(unit, &status).into_iter().filter(|action| *action != Action::Start) {
+        let names = if action == Action::Stop { &status.active[..] } else { std::slice::from_ref(&status.id) };
+        for name in names {
+            systemctl(context, &[action.words().0, "--", name]).await?;
+        }
+    }
+    // systemd does not say whether an init script, or a unit that only has `Also=`, is enabled.
+    if unit.state == UnitState::Running
+        && unit.can_wait()
+        && matches!(status.file_state.as_str(), "generated" | "indirect")
+    {
+        undo::systemctl(context.machine, &["enable", "--", &status.id]).await;
+    }
+    Ok(status)
+}
+
+async fn start(unit: &Unit, action: Action, status: &Status, context: &mut Context<'_>) -> Result<(), StepError> {
+    let machine = context.machine;
+    let mut names = if unit.is_template() { status.active.clone() } else { vec![status.id.clone()] };
+    // A socket refuses to start while its service runs, so they restart together.
+    let mut services = Vec::new();
+    for service in status.triggers.iter().filter(|_| status.id.ends_with(".socket")) {
+        services.extend(systemd::status(machine, service)?.active);
+    }
+    let action = if services.is_empty() { action } else { Action::Restart };
+    names.extend(services);
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    undo::systemctl(machine, &[&["reset-failed", "--"], &names[..]].concat()).await;
+    let since = Timestamp::now().as_second().to_string();
+    match systemctl(context, &[&[action.words().0, "--"], &names[..]].concat()).await {
+        Err(StepError::Exit { .. }) => {
+            subprocess::run(context, subprocess::command(Path::new(SHELL), &["-c", JOURNAL, names[0], &since])).await?;
+            Err(StepError::UnitFails { unit: unit.name.clone() })
+        }
+        result => result,
+    }
+}
+
+async fn systemctl(context: &mut Context<'_>, arguments: &[&str]) -> Result<(), StepError> {
+    subprocess::succeed(context, "systemctl", &[&["--quiet"], arguments].concat()).await
+}

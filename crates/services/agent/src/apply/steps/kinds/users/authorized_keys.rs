@@ -1,0 +1,134 @@
+//! Maintains the cluster's SSH keys of an account.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use async_trait::async_trait;
+use muster_cloudinit::AuthorizedKeys;
+
+use super::home::{KEYS_FILE, UserHome};
+use crate::apply::journal::StepDetails;
+use crate::apply::steps::blocks::{Block, with_block};
+use crate::apply::steps::files::Ids;
+use crate::apply::steps::files::{read, write};
+use crate::apply::steps::kinds::line_differences;
+use crate::apply::steps::kinds::unless;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::undo::{FileUser, Ledger, has_entries};
+use crate::apply::steps::{Applied, Context, Machine, StepError};
+#[cfg(test)]
+use crate::apply::tests::Sample;
+
+#[async_trait]
+impl Applies for AuthorizedKeys {
+    fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
+        differences(machine, &self.user, &self.keys)
+    }
+
+    fn forecast(&self, _: &Machine) -> Forecast {
+        Forecast::default()
+    }
+
+    async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
+        ensure_authorized_keys(context.machine, self).map(Applied::changed)
+    }
+
+    #[cfg(test)]
+    fn sample() -> Sample {
+        Sample {
+            documents: ["ssh_authorized_keys: [ssh-ed25519 AAAAone]", "ssh_authorized_keys: [ssh-ed25519 AAAAtwo]"],
+            setup: "",
+            existing: "mkdir root/.ssh; echo ssh-rsa theirs > root/.ssh/authorized_keys",
+            by_hand: "sed -i /AAAA/d root/.ssh/authorized_keys",
+            probe: "grep -o 'AAAA.*' root/.ssh/authorized_keys",
+            shows: ["AAAAone", "AAAAtwo"],
+            kept: &[],
+        }
+    }
+}
+
+pub(super) fn differences(machine: &Machine, user: &str, keys: &[String]) -> Observation {
+    let Some(account) = machine.directory().user(user)? else {
+        return Ok(line_differences(&format!("~{user}/{KEYS_FILE}"), "the key", b"", keys));
+    };
+    let place = UserHome::of(machine, user)?;
+    if place.authorizes(machine, keys)? {
+        return Ok(Vec::new());
+    }
+    let _user = place.file_user();
+    let text = read(&place.keys_file(machine)?)?.unwrap_or_default();
+    let path = format!("{}/{KEYS_FILE}", account.home);
+    let mut differences = line_differences(&path, "the key", &Block::find(&text).other_than(&[]), keys);
+    differences.extend(unless(!differences.is_empty(), &path, "is written again, with the same keys"));
+    Ok(differences)
+}
+
+/// Whether other nodes may see the file with this user's keys.
+pub(in crate::apply) fn has_shared_keys(machine: &Machine, user: &str) -> bool {
+    UserHome::of(machine, user).is_ok_and(|place| Ledger::on(machine).is_shared(&place.home.join(KEYS_FILE)))
+}
+
+pub(in crate::apply) fn ensure_authorized_keys(machine: &Machine, keys: &AuthorizedKeys) -> Result<bool, StepError> {
+    UserHome::of(machine, &keys.user)?.authorize(machine, &keys.keys)
+}
+
+/// Unlike a step without keys, this fails if the file cannot be read.
+pub(in crate::apply) fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
+    let place = UserHome::of(machine, user)?;
+    let (path, text) = {
+        let _user = place.file_user();
+        let path = place.keys_file(machine)?;
+        let text = read(&path)?.unwrap_or_default();
+        (path, text)
+    };
+    if has_entries(&with_block(&text, &[])) {
+        machine.warn(format!("{user} keeps the keys in {} that the cluster has not given", path.display()));
+    }
+    place.authorize(machine, &[]).map(drop)
+}
+
+/// Removes the cluster's keys that are not `wanted`, and adds none. A `needed` key stays.
+pub(in crate::apply) fn restrict_keys(
+    machine: &Machine,
+    user: &str,
+    wanted: &[String],
+    needed: Option<&str>,
+) -> Result<(), StepError> {
+    let place = UserHome::of(machine, user)?;
+    let text = {
+        let _user = place.file_user();
+        read(&place.keys_file(machine)?)?.unwrap_or_default()
+    };
+    let given = Block::find(&text).other_than(&[]);
+    let given: Vec<String> = String::from_utf8_lossy(&given).lines().map(str::to_owned).collect();
+
+    let mut staying = given.clone();
+    staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key)));
+    if staying != given {
+        place.authorize(machine, &staying)?;
+    }
+    Ok(())
+}
+
+/// Reads a file with keys of this user, and writes what `change` returns. Nothing is recorded, so no removal undoes it.
+pub(in crate::apply) fn edit_keys(
+    machine: &Machine,
+    user: &str,
+    path: &Path,
+    change: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
+) -> Result<(), StepError> {
+    let place = UserHome::of(machine, user)?;
+    let _user = FileUser::if_root_is_denied(path, place.ids.group);
+    if path
+        .symlink_metadata()
+        .is_err_and(|error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory))
+    {
+        return Ok(());
+    }
+    let path = place.resolved(machine, path)?;
+    let Some(changed) = read(&path)?.and_then(|text| change(&text)) else { return Ok(()) };
+    let found = fs_err::symlink_metadata(&path).map_err(StepError::read(&path))?;
+    let ids = Ids { user: Some(found.uid()), group: Some(found.gid()) };
+    write(machine, &path, &changed, (found.mode() & 0o777, ids)).map(drop)
+}

@@ -1,0 +1,112 @@
+//! Asks systemd about units. Changes nothing, but blocks until it answers.
+
+use std::collections::BTreeSet;
+
+use muster_types::host_facts::UNIT_FOLDERS;
+use serde::{Deserialize, Serialize};
+
+use crate::apply::steps::{Machine, StepError};
+use crate::apply::subprocess;
+
+const PROPERTIES: &str =
+    "--property=Id,LoadState,ActiveState,UnitFileState,InvocationID,StateChangeTimestampMonotonic,Triggers";
+
+/// The state of a unit, or of all instances of a template.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::apply) struct Status {
+    /// The unit's own name, also if it was found by an alias.
+    pub(in crate::apply) id: String,
+    pub(in crate::apply) exists: bool,
+    pub(in crate::apply) is_masked: bool,
+    /// `ActiveState`, such as `activating` or `failed`.
+    pub(in crate::apply) activity: String,
+    /// `UnitFileState`, such as `static` or `disabled`.
+    pub(in crate::apply) file_state: String,
+    /// The unit or those of its instances that run, start or stop.
+    pub(in crate::apply) active: Vec<String>,
+    pub(in crate::apply) enabled: Vec<String>,
+    /// Differs after each start or reload.
+    pub(in crate::apply) last_change: String,
+    /// The units that it starts, if it is a socket, timer or path.
+    pub(in crate::apply) triggers: Vec<String>,
+}
+
+impl Status {
+    pub(in crate::apply) fn is_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    pub(in crate::apply) fn is_enabled(&self) -> bool {
+        !self.enabled.is_empty()
+    }
+
+    fn parse(block: &str) -> Self {
+        let value = |key: &str| block.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap_or("");
+        let id_if = |holds: bool| if holds { vec![value("Id").to_owned()] } else { Vec::new() };
+        Self {
+            id: value("Id").to_owned(),
+            exists: value("LoadState") != "not-found",
+            is_masked: value("LoadState") == "masked",
+            activity: value("ActiveState").to_owned(),
+            file_state: value("UnitFileState").to_owned(),
+            active: id_if(!matches!(value("ActiveState"), "inactive" | "failed")),
+            enabled: id_if(value("UnitFileState") == "enabled"),
+            last_change: format!("{} {}", value("InvocationID"), value("StateChangeTimestampMonotonic")),
+            triggers: value("Triggers").split_whitespace().map(str::to_owned).collect(),
+        }
+    }
+}
+
+/// Without systemd, no unit exists.
+pub(in crate::apply) fn status(machine: &Machine, name: &str) -> Result<Status, StepError> {
+    let one = |name: &str| Ok::<_, StepError>(show(machine, name)?.pop().unwrap_or_default());
+    if name.contains("@.") {
+        // systemd shows only instances, and loads any of them on request.
+        let instances = show(machine, &name.replace("@.", "@*."))?;
+        return Ok(Status {
+            id: name.to_owned(),
+            active: instances.iter().flat_map(|instance| instance.active.clone()).collect(),
+            enabled: instances.into_iter().flat_map(|instance| instance.enabled).collect(),
+            ..one(&name.replace("@.", "@any."))?
+        });
+    }
+    let found = one(name)?;
+    if !found.exists
+        && machine.has_systemd()
+        && let Some(id) = unit_with_alias(machine, name)
+    {
+        return one(&id);
+    }
+    Ok(found)
+}
+
+/// The services, sockets, timers and paths that are active.
+pub(in crate::apply) fn active_units(machine: &Machine) -> Result<BTreeSet<String>, StepError> {
+    let arguments =
+        ["list-units", "--type=service,socket,timer,path", "--state=active", "--plain", "--no-legend", "--full"];
+    Ok(ask(machine, &arguments)?.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect())
+}
+
+/// systemd knows an alias such as `sshd.service` only while its unit is enabled.
+fn unit_with_alias(machine: &Machine, alias: &str) -> Option<String> {
+    let folders = UNIT_FOLDERS.into_iter().filter_map(|folder| fs_err::read_dir(machine.inside(folder)).ok());
+    let mut files = folders.flatten().flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
+    let found = files.find(|entry| {
+        let text = fs_err::read_to_string(entry.path()).unwrap_or_default();
+        text.lines()
+            .filter_map(|line| line.strip_prefix("Alias="))
+            .flat_map(str::split_whitespace)
+            .any(|name| name == alias)
+    });
+    found?.file_name().into_string().ok()
+}
+
+fn show(machine: &Machine, pattern: &str) -> Result<Vec<Status>, StepError> {
+    let output = ask(machine, &["show", PROPERTIES, "--", pattern])?;
+    Ok(output.split("\n\n").map(Status::parse).filter(|status| !status.id.is_empty()).collect())
+}
+
+fn ask(machine: &Machine, arguments: &[&str]) -> Result<String, StepError> {
+    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else { return Ok(String::new()) };
+    subprocess::output_of(subprocess::command(&program, arguments))
+}

@@ -1,0 +1,187 @@
+//! Runs one sequence for every kind of step, on a folder in place of an existing host: predict, apply, repeat, edit, change
+//! by hand, revert and remove. Small scripts stand in for systemd, apt and pip; `ssh_hosts` has tests with the real ones.
+
+mod kills;
+mod tree;
+
+use std::process::Command;
+
+use muster_api::{ConfigPhase, ObserveRequest, Origins, PreviewRequest, StepOutcome};
+use muster_types::Redacted;
+
+use self::tree::Tree;
+use super::{Agent, Node, last, request};
+use crate::apply::steps::kinds::samples;
+
+const EMPTY: &str = "muster: {prune: true}";
+const SETUP: &str = r#"mkdir -p bin root srv var/lib/muster-host var/backups; echo {} > var/lib/muster-host/claim.json
+echo "root:x:$(id -u):$(id -g)::/root:/bin/sh" > etc/passwd; echo "root:x:$(id -g):" > etc/group
+echo 'root:*:19000:0:99999:7:::' > etc/shadow
+real() { for name; do ln -s "$(command -v "$name")" bin; done; }
+stand_in() { install "$STAND_INS/$1.sh" "bin/$1"; }"#;
+
+/// What the contract needs to know about a kind. Shell commands run in the node's root.
+pub(in crate::apply) struct Sample {
+    /// A document and its edit, as the entries of a YAML mapping. Keys of `muster` come last, without that key. A shell
+    /// expands a text that has `$(`.
+    pub(in crate::apply) documents: [&'static str; 2],
+    /// Creates what the step needs.
+    pub(in crate::apply) setup: &'static str,
+    /// Gives the host its own version of the thing.
+    pub(in crate::apply) existing: &'static str,
+    /// Changes the result of the second document. Empty if the step runs once, whatever becomes of its result.
+    pub(in crate::apply) by_hand: &'static str,
+    /// Prints the result.
+    pub(in crate::apply) probe: &'static str,
+    /// The words that it prints after each document.
+    pub(in crate::apply) shows: [&'static str; 2],
+    /// What may be listed as kept after the removal. All else must be as before.
+    pub(in crate::apply) kept: &'static [&'static str],
+}
+
+struct Host<'a> {
+    name: String,
+    sample: &'a Sample,
+    node: Node,
+    documents: [String; 2],
+    before: Tree,
+}
+
+#[tokio::test]
+async fn every_kind_keeps_the_contract() {
+    for (kind, sample) in chosen_samples() {
+        for host in Host::both(kind, &sample) {
+            let agent = host.node.agent();
+            host.change_to(&agent, 0).await;
+            let done = agent.applier.shared.facts(|facts| facts.done.values().cloned().collect());
+            host.change_to(&agent, 1).await;
+
+            if !sample.by_hand.is_empty() {
+                shell(&host.node, sample.by_hand);
+                assert_ne!(agent.applier.drifted().await, [""; 0], "{}: a change by hand", host.name);
+                host.change_to(&agent, 1).await;
+            }
+
+            let revert = agent.applier.shared.return_to(request(1, &host.documents[0]), done).await.unwrap();
+            revert.finished().await;
+            assert_eq!(revert.config_state().phase, ConfigPhase::Done, "{}: {}", host.name, agent.outcomes());
+            // A revert does not reboot again.
+            if kind != "PowerState" {
+                host.assert_has(&agent, 0, "after a revert").await;
+            }
+
+            host.remove(&agent, "at the end").await;
+            agent.end().await;
+        }
+    }
+}
+
+/// `MUSTER_KIND=Unit` chooses one kind.
+fn chosen_samples() -> Vec<(&'static str, Sample)> {
+    let mut all = samples();
+    all.retain(|(kind, _)| std::env::var("MUSTER_KIND").ok().is_none_or(|chosen| chosen == *kind));
+    assert!(!all.is_empty(), "MUSTER_KIND names no kind");
+    all
+}
+
+impl<'a> Host<'a> {
+    /// A host without the thing, and one that has it already.
+    fn both(kind: &str, sample: &'a Sample) -> Vec<Self> {
+        let mut hosts = vec![Self::new(kind.to_owned(), sample, "")];
+        if !sample.existing.is_empty() {
+            hosts.push(Self::new(format!("{kind}, which the host had"), sample, sample.existing));
+        }
+        hosts
+    }
+
+    fn new(name: String, sample: &'a Sample, existing: &str) -> Self {
+        let node = Node::new();
+        let output = shell(&node, &format!("set -e; {SETUP}\n(:; {}); (:; {existing}); echo ready", sample.setup));
+        assert_eq!(output, "ready", "{name}");
+        let documents = sample.documents.map(|text| {
+            let text =
+                if text.contains("$(") { shell(&node, &format!("cat <<END\n{text}\nEND")) } else { text.to_owned() };
+            let at = ["steps:", "reload:", "absent:"].iter().find_map(|key| text.find(key)).unwrap_or(text.len());
+            format!("{{muster: {{prune: true, version: 2, {}}}, {}}}", &text[at..], &text[..at])
+        });
+        Self { name, sample, before: Tree::read(&node.root()), node, documents }
+    }
+
+    async fn change_to(&self, agent: &Agent, version: usize) {
+        let name = &self.name;
+        let text = &self.documents[version];
+        let document = || Redacted::new(text.clone());
+        let preview = async || {
+            agent.applier.preview(PreviewRequest { document: document(), origins: Origins::default() }).await.unwrap()
+        };
+        let differences = async || {
+            let observed =
+                agent.applier.observe(ObserveRequest { document: Some(document()), paths: Vec::new() }).await;
+            observed.unwrap().steps.into_values().flatten().collect::<Vec<_>>()
+        };
+
+        let before = Tree::read(self.node.folder.path());
+        let predicted = preview().await;
+        let is_shown = !differences().await.is_empty();
+        assert!(before == Tree::read(self.node.folder.path()), "{name}: a plan has changed the node");
+        assert_eq!(predicted.refusals, [], "{name}");
+
+        self.apply(agent, text, "").await;
+        let mut steps = agent.applier.state().unwrap().steps;
+        steps.retain(|step| step.outcome == StepOutcome::Done);
+        for step in &steps {
+            let is_removal = predicted.removals.iter().any(|removal| step.id == format!("remove[{}]", removal.item));
+            assert!(is_removal || predicted.steps.contains(&step.id), "{name}: {} is not in {predicted:?}", step.id);
+        }
+        assert!(
+            self.sample.by_hand.is_empty() || is_shown != steps.is_empty(),
+            "{name}: the differences, and {steps:?}"
+        );
+        self.assert_has(agent, version, "after a run").await;
+
+        assert_eq!(preview().await.steps, [""; 0], "{name}");
+        assert_eq!(differences().await, [], "{name}");
+        let before = Tree::read(&self.node.root());
+        assert!(last(&agent.apply(text).await).starts_with("Done 0/"), "{name}: {}", agent.outcomes());
+        assert!(before == Tree::read(&self.node.root()), "{name}: a repetition has changed the node");
+    }
+
+    async fn apply(&self, agent: &Agent, document: &str, when: &str) {
+        let events = agent.apply(document).await;
+        assert!(last(&events).starts_with("Done"), "{} {when}: {events:#?}", self.name);
+    }
+
+    async fn assert_has(&self, agent: &Agent, version: usize, when: &str) {
+        assert_eq!(shell(&self.node, self.sample.probe), self.sample.shows[version], "{} {when}", self.name);
+        assert_eq!(agent.applier.drifted().await, [""; 0], "{} {when}", self.name);
+    }
+
+    async fn remove(&self, agent: &Agent, when: &str) {
+        self.apply(agent, EMPTY, when).await;
+        let kept = agent.applier.kept();
+        assert!(
+            kept.iter().all(|kept| self.sample.kept.contains(&kept.item.as_str())),
+            "{} {when}: {kept:?}",
+            self.name
+        );
+
+        let mut changed = self.before.changed_paths(&Tree::read(&self.node.root()));
+        for item in self.sample.kept {
+            let files: &[&str] = match item.split(':').next() {
+                Some("package") => &["var/lib/dpkg/status"],
+                Some("user" | "group") => &["etc/passwd", "etc/group", "etc/shadow"],
+                Some("hostname") => &["etc/hostname"],
+                _ => &[],
+            };
+            changed.retain(|path| !files.contains(&path.as_str()));
+        }
+        assert_eq!(changed, [""; 0], "{} {when}: these paths are not as before", self.name);
+    }
+}
+
+/// Returns the words of the output.
+fn shell(node: &Node, script: &str) -> String {
+    let stand_ins = concat!(env!("CARGO_MANIFEST_DIR"), "/src/apply/tests/contract/stand_ins");
+    let output = Command::new("sh").args(["-c", script]).current_dir(node.root()).env("STAND_INS", stand_ins).output();
+    String::from_utf8_lossy(&output.unwrap().stdout).split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,110 @@
+//! Asks a machine what steps would change. A current agent answers from the observation with which it applies them; other
+//! hosts run scripts.
+
+use std::sync::Arc;
+
+use muster_api::{Difference, OBSERVE, ObserveRequest, Observed};
+use muster_cloudinit::{Grant, Step, StepKind};
+use muster_plan::Verb;
+use muster_types::{NodeName, Redacted, StepsVersion};
+
+use super::file_changes::{CALLS_PER_COMMAND, Comparison};
+use super::file_diff::{self, File, mark_unknown};
+use super::lockouts::Transition;
+use super::system_diff;
+use crate::agents::link::AgentLink;
+use crate::compile::DesiredNode;
+
+impl Comparison<'_> {
+    /// `None` if no agent answers.
+    pub(super) fn steps_version(&self, node: &NodeName) -> Option<StepsVersion> {
+        Some(self.prepared.replies.get(node)?.as_ref().ok()?.facts.steps_version)
+    }
+
+    /// The agent of the machine that the node will have, if it can observe steps.
+    pub(super) fn current_agent(&self, node: &DesiredNode, verb: Verb) -> Option<Arc<dyn AgentLink>> {
+        let address = self.prepared.observation.machine(&node.name)?.addresses.first()?;
+        let is_current = self.steps_version(&node.name)? > StepsVersion::with_scripts();
+        let stays = !matches!(verb, Verb::Create | Verb::Replace);
+        (is_current && stays).then(|| self.engine.config.links.node(&node.name, *address))
+    }
+
+    async fn ask(&self, link: &Arc<dyn AgentLink>, request: &ObserveRequest) -> Result<Observed, String> {
+        let reply = tokio::time::timeout(self.engine.config.limits.list, link.ask(&OBSERVE, request)).await;
+        reply.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())
+    }
+
+    pub(super) async fn read_files(
+        &self,
+        node: &DesiredNode,
+        verb: Verb,
+        paths: &[&str],
+    ) -> Result<Vec<Option<File>>, String> {
+        let Some(link) = self.current_agent(node, verb) else {
+            return Ok(file_diff::parse_files(&self.run_in_time(node, verb, &file_diff::read_script(paths)).await?));
+        };
+        let mut files = Vec::new();
+        // One file at a time stays below the limit for the size of an answer.
+        for path in paths {
+            let request = ObserveRequest { document: None, paths: vec![(*path).to_owned()] };
+            files.extend(self.ask(&link, &request).await?.files.into_iter().map(|found| file_diff::decode(found?)));
+        }
+        Ok(files)
+    }
+
+    /// Leaves out files, whose contents are compared line by line.
+    pub(super) async fn observe_by_agent(
+        &self,
+        node: &NodeName,
+        link: &Arc<dyn AgentLink>,
+        steps: &[Step],
+    ) -> Result<Vec<Difference>, String> {
+        let mut documents: Vec<String> =
+            (0..2).filter_map(|guess| Some(self.rendered(node, guess)?.document)).collect();
+        documents.dedup();
+
+        let mut differences: Vec<Difference> = Vec::new();
+        for (guess, document) in documents.into_iter().enumerate() {
+            let request = ObserveRequest { document: Some(Redacted::new(document)), paths: Vec::new() };
+            let mut observed = self.ask(link, &request).await?;
+            let shown = steps.iter().filter(|step| !matches!(step.kind, StepKind::File(_)));
+            let found =
+                shown.filter_map(|step| observed.steps.remove(step.id.as_str())).flatten().chain(observed.revocations);
+            if guess == 0 {
+                differences.extend(found);
+                continue;
+            }
+            for (first, second) in differences.iter_mut().zip(found) {
+                let marked = mark_unknown(first.text.as_bytes(), second.text.as_bytes());
+                first.text = String::from_utf8_lossy(&marked).trim_end().replace("known later", "known-later");
+            }
+        }
+        Ok(differences)
+    }
+
+    pub(super) async fn observe_by_script(
+        &self,
+        node: &DesiredNode,
+        verb: Verb,
+        Transition { applied, steps }: Transition<'_>,
+        ending: &[Grant],
+    ) -> Result<Vec<Difference>, String> {
+        // Other users of the node can read the script, and options of mounts may contain secrets.
+        let calls = steps.iter().flat_map(|step| {
+            let is_checked = self.preview(&node.name).is_some() || self.has_tried(&node.name, step);
+            let calls = system_diff::calls(step, applied, is_checked)
+                .into_iter()
+                .map(|call| (self.redactor.cleaned(&call), call));
+            calls.filter(|(clean, call)| clean == call || system_diff::is_new(step, applied)).map(|(clean, _)| clean)
+        });
+        let calls: Vec<String> = calls.chain(ending.iter().map(system_diff::of_revoked)).collect();
+
+        let mut differences = Vec::new();
+        for calls in calls.chunks(CALLS_PER_COMMAND) {
+            let output = self.run_in_time(node, verb, &system_diff::script(calls, self.is_existing_host(node))).await?;
+            let lines = output.lines().filter_map(|line| line.split_once('\t'));
+            differences.extend(lines.map(|(path, text)| Difference::new(path, text)));
+        }
+        Ok(differences)
+    }
+}

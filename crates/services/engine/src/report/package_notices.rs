@@ -1,0 +1,45 @@
+//! Finds the packages that a plan would remove or downgrade on existing hosts whose agent cannot say so. Changes nothing.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, stream};
+use muster_api::Notice;
+use muster_cloudinit::kinds::software::simulation;
+use muster_cloudinit::{Item, StepKind};
+use muster_plan::Verb;
+use muster_types::NodeName;
+
+use super::file_changes::Comparison;
+use super::system_diff::is_new;
+use crate::compile::DesiredNode;
+
+pub(crate) async fn ask(comparison: &Comparison<'_>) -> BTreeMap<NodeName, Vec<Notice>> {
+    let prepared = comparison.prepared;
+    let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
+    let verbs: BTreeMap<&NodeName, Verb> = changed.map(|action| (&action.node, action.verb)).collect();
+
+    let mut work = Vec::new();
+    for node in prepared.desired.iter().filter(|node| comparison.is_existing_host(node)) {
+        if let Some(&verb) = verbs.get(&node.name)
+            && (comparison.preview(&node.name).is_none() || comparison.current_agent(node, verb).is_none())
+        {
+            work.push(async move { (node.name.clone(), of_host(comparison, node, verb).await.unwrap_or_default()) });
+        }
+    }
+    stream::iter(work).buffer_unordered(comparison.engine.config.concurrency_max).collect().await
+}
+
+/// If the script cannot be run, the node fails later with the reason.
+async fn of_host(comparison: &Comparison<'_>, node: &DesiredNode, verb: Verb) -> Option<Vec<Notice>> {
+    let document = comparison.document(&node.name, 0)?;
+    let step = document.step(crate::node::configure::PACKAGES)?;
+    let StepKind::Packages(list) = &step.kind else { return None };
+    if !is_new(step, &comparison.applied(&node.name, verb)) {
+        return None;
+    }
+    let output = comparison.run_in_time(node, verb, &simulation::script(&list.packages)).await.ok()?;
+    let notices = simulation::parse(&output)
+        .into_iter()
+        .map(|found| Notice { item: Item::Package(found.package).to_string(), effect: found.effect });
+    Some(notices.collect())
+}
