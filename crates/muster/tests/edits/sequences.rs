@@ -23,6 +23,7 @@ const REPAIRED: &[&str] = &[
     "sandbox+controller: up bootcmd=1 worker=1; off bootcmd=2",
     "sandbox: up edition=1 second-group=1 gossip.port=1; fail:command gossip.port=2; up",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
+    "used: up edition=1 wiki=1 trust=1 tool=1; fail:tool; up wiki=0 trust=0 tool=0",
 ];
 
 #[test]
@@ -32,6 +33,8 @@ fn repaired_failures_stay_away_and_known_ones_show() {
 
 /// Sequences that edit what only a new account, file or folder would get in full, and that repair changes by hand.
 const LASTING_EFFECTS: &[&str] = &[
+    "used: up edition=1; fail:tuning; back",
+    "used: up edition=1 wiki=1; fail:check trust=1",
     "sandbox: up robot.passwd=1 numbered.uid=1; up robot.passwd=2 robot.system=1 numbered.uid=0; up robot.passwd=0",
     "sandbox: up bob.plain_text_passwd=1 chpasswd=1 default-keys=1; up bob.plain_text_passwd=0 chpasswd=0 default-keys=0",
     "hosts: up bob=1 anna.shell=1 runcmd=1; up runcmd=2 bob=0 anna.shell=0",

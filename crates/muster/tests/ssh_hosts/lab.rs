@@ -1,5 +1,6 @@
 //! Hosts with a sandbox for the cluster `lab`, and ways to disturb them.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -31,7 +32,11 @@ impl Lab {
     }
 
     pub(crate) fn on(hosts: SshHosts) -> Self {
-        Self { _inside: hosts.enter(), sandbox: Sandbox::new(crate::program()), hosts }
+        Self::with_program(hosts, &crate::program())
+}
+
+pub(crate) fn with_program(hosts: SshHosts, program: &Path) -> Self {
+Self { _inside: hosts.enter(), sandbox: Sandbox::new(program), hosts }
     }
 
     /// Writes the cluster file with these keys for the group `web`.

@@ -26,7 +26,7 @@ mod slurm;
 mod spares;
 mod stock_linux;
 mod transfer;
-mod units;
+mod steps;
 mod used;
 mod used_hosts;
 mod vm;

@@ -13,6 +13,7 @@ mod compile {
     mod refusals;
     mod relations;
     mod released;
-    mod speed;
+    mod scripted;
+mod speed;
     mod templates;
 }

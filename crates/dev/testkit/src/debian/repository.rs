@@ -20,6 +20,8 @@ pub struct Package<'a> {
     pub version: &'a str,
     /// Runs when the package is set up.
     pub script: &'a str,
+    /// Further lines for its control file, such as `Conflicts: cron\n`.
+    pub fields: &'a str,
     /// Size of a file that cannot be compressed.
     pub noise_bytes: usize,
     /// Absolute paths with their contents. Those below `/etc` are configuration files, and scripts are executable.
@@ -47,7 +49,8 @@ impl Repository {
         self.path("apt.conf")
     }
 
-    pub(crate) fn folder(&self) -> &Path {
+    /// Used hosts have it at `/run/repository`.
+    pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
@@ -66,7 +69,7 @@ impl Repository {
         let version = if package.version.is_empty() { "1" } else { package.version };
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: Tests <tests@example.org>\n\
-             Description: made by a test\n"
+             Description: made by a test\n{}", package.fields
         );
         fs_err::write(inside("DEBIAN/control"), &control).unwrap();
         if !package.script.is_empty() {

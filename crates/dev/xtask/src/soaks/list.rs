@@ -106,6 +106,13 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("--workspace --test edits", &["rollouts::"]).at_once(1)),
     },
     Soak {
+        name: "released-agents",
+        what: "Lets version 0.4 set up units and software on a used host, and then edits, upgrades, reboots, rolls back \
+               and removes them with today's program. The upgrade must restart nothing.",
+        sources: &[PROGRAM, HOSTS, &["crates/muster/tests/ssh_hosts"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["steps::released::"]).with_released("4548ccf4")),
+    },
+    Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on all recipes but \
                `slurm`, the sequences of edits of all known failures, and sequences that set, change and remove \
