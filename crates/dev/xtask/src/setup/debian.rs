@@ -42,6 +42,8 @@ const INSTALLED: Needs = &[
             Need { program: "mmdebstrap", package: "mmdebstrap", why: "builds images of Debian 12" },
             PYTHON,
             Need { program: "newuidmap", package: "uidmap", why: "maps users into the nodes of plain users" },
+            Need { program: "gpg", package: "gpg", why: "signs a repository of packages" },
+            Need { program: "gpg-agent", package: "gpg-agent", why: "gpg needs it" },
             Need { program: "nft", package: "nftables", why: "gives nodes access to outside networks" },
             Need {
                 program: "iptables",
@@ -62,8 +64,6 @@ const INSTALLED: Needs = &[
             Need { program: "openssl", package: "openssl", why: "verifies certificates of named CAs" },
             Need { program: "git", package: "git", why: "provides earlier commits to soaks" },
             Need { program: "c++", package: "g++", why: "builds libFuzzer, which is written in C++" },
-            Need { program: "gpg", package: "gpg", why: "signs a repository of packages" },
-            Need { program: "gpg-agent", package: "gpg-agent", why: "gpg needs it" },
             Need { program: "ping", package: "iputils-ping", why: "used by nodes in Occopus' ping tutorials" },
             Need { program: "rpmbuild", package: "rpm", why: "builds the packages for Red Hat's systems" },
             Need { program: "strace", package: "strace", why: "records the writes and flushes of the store" },

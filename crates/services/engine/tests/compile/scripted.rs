@@ -25,11 +25,12 @@ units:
   nginx.service: { files: [/etc/extra], on_change: reload, before: "{{ 'true' if vars.extra }}" }
 reload: [{ name: own, files: [/etc/app], command: "true", irreversible: why }]
 "#;
-/// The SHA-256 of what `muster file render a-1` of version 0.4 prints for this recipe.
-const RELEASED: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+/// The SHA-256 of what `muster file render --node a-1` of version 0.4 prints for this recipe.
+const RELEASED: &str = "d8dd7d5b92bc2643e06052a07c5e1e39140a61cd6c00e2cacaddba475087c794";
 
 fn render(version: u8, steps_version: StepsVersion, applied: Option<&str>) -> Rendered {
-    let file = format!("cluster: lab\nedition: 2027\ngroups: {{ a: {{ recipe: tools, vars: {{ version: {version} }} }} }}");
+    let file =
+        format!("cluster: lab\nedition: 2027\ngroups: {{ a: {{ recipe: tools, vars: {{ version: {version} }} }} }}");
     let compiled = compile_beside(&[("tools/recipe.yaml", RECIPE), ("tools/text", "text\n")], &file);
     let mut members = members(&compiled);
     let member = members.0.get_mut(&name("a-1")).expect("the file has this node");

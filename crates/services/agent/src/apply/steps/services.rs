@@ -144,7 +144,7 @@ mod tests {
     fn what_systemd_shows_is_read() {
         let text =
             "Id=ssh.service\nSubState=running\nUnitFileState=enabled\n\nId=x.service\nSubState=dead\nUnitFileState=\n";
-        let unit = |name: &str, is| Unit { name: name.to_owned(), runs: is, is_enabled: is, is_disabled: false };
+        let unit = |name: &str, is| Unit { name: name.to_owned(), runs: is, is_enabled: is };
         assert_eq!(units(text), [unit("ssh.service", true), unit("x.service", false)]);
         assert_eq!(units(""), []);
     }

@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     fn with_line(text: &str, mount: &Mount) -> String {
-        String::from_utf8(crate::apply::steps::with_line(text.as_bytes(), mount)).unwrap()
+        String::from_utf8(super::with_line(text.as_bytes(), mount)).unwrap()
     }
 
     #[test]
