@@ -64,12 +64,15 @@ pub struct Origins {
     pub open_ports: BTreeMap<u16, String>,
     /// Whether the machine holds protected data.
     pub is_protected: bool,
+    /// The ids of the steps that cannot be reverted. `None` if the owner or the agent was older than 0.5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub irreversible: Option<BTreeSet<String>>,
     /// Whether a revert or rollback returns the node to this document.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_earlier: bool,
     /// The hash of the last document that the owner has recorded for the node.
     pub recorded: Option<String>,
-    /// The items whose removal the approved plan names.
+    /// The items whose removal or change the approved plan names.
     pub approved: BTreeSet<String>,
     /// The items that left a document without `prune` which the node has missed.
     pub left_earlier: BTreeSet<String>,

@@ -15,6 +15,10 @@ pub const PREVIEW: AgentRoute<PreviewRequest, Preview> =
 pub const OBSERVE: AgentRoute<ObserveRequest, Observed> =
     AgentRoute::post("its differences from a configuration", "/v1/config/observe");
 
+/// The owner has run scripts of recipes. What they have changed in the software of recipes is no drift.
+pub const ACCEPT_CHANGES: AgentRoute<muster_types::Generation, ()> =
+    AgentRoute::post("the changes by scripts", "/v1/config/accept");
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PreviewRequest {
     pub document: Redacted<String>,
@@ -67,6 +71,7 @@ pub struct Notice {
     pub item: String,
     /// What happens, as text for people.
     pub effect: String,
+    pub interrupts_work: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -96,10 +96,11 @@ pub struct Watcher {
 #[serde(rename_all = "snake_case")]
 pub enum Reaction {
     Command(Redacted<String>),
-    /// A running unit is reloaded for the files in `reloaded`, and restarted for others.
+    /// A running unit is reloaded for the files in `reloaded`, and restarted for others, if `before` succeeds.
     Unit {
         name: String,
         reloaded: Vec<String>,
+        before: Vec<Redacted<String>>,
     },
 }
 

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use muster_types::Redacted;
+
 use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Purpose, Reaction, Watcher};
+use crate::scripted::UNWATCHED_DROP_IN;
 use crate::step::{Class, Step, StepHash};
 
 /// The folder for the unit files and drop-ins of administrators.
@@ -186,7 +189,8 @@ impl Listed for Unit {
 
     fn link(&mut self, earlier: &[Step]) {
         let paths = earlier.iter().filter_map(Step::file);
-        self.unit_files = paths.filter(|path| path.starts_with(UNIT_FILES)).cloned().collect();
+        self.unit_files =
+            paths.filter(|path| path.starts_with(UNIT_FILES) && *path != UNWATCHED_DROP_IN).cloned().collect();
 
         let files = self.watched_files();
         let watched = earlier.iter().filter(|step| step.file().is_some_and(|path| files.contains(path)));
@@ -198,7 +202,8 @@ impl Listed for Unit {
 
     fn watcher(&self) -> Option<Watcher> {
         let reloaded = if self.reloads { self.files.clone() } else { Vec::new() };
-        let on_removal = Some(Reaction::Unit { name: self.name.clone(), reloaded });
+        let before = self.before.iter().cloned().map(Redacted::new).collect();
+        let on_removal = Some(Reaction::Unit { name: self.name.clone(), reloaded, before });
         Some(Watcher { files: self.watched_files(), steps: self.installed.clone(), on_removal })
     }
 }

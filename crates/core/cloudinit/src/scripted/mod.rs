@@ -9,7 +9,8 @@ use muster_doc::{Span, Tree};
 use sha2::{Digest as _, Sha256};
 
 pub(crate) use recognition::recognise;
-pub use reloads::only_starts_software;
+pub(crate) use reloads::UNWATCHED_DROP_IN;
+pub use reloads::{only_reloads, only_starts_software};
 pub use texts::{assign, slug, unless_done};
 
 use crate::{Class, CloudConfig, FileStep, Item, Purpose, Step, StepId, StepKind, UnitState, read_step};

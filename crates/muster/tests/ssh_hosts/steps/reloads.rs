@@ -21,12 +21,27 @@ fn a_reload_runs_once_more_and_starts_nothing_that_leaves() {
     lab.recipe("app", keys, &[("/etc/app", "settings")]);
     lab.up_with("recipe: app").success();
     lab.up_with("").success();
-    assert_eq!(lab.ask("cat /srv/runs; systemctl is-active app; systemctl is-enabled app"), "ran once ran inactive disabled");
+    assert_eq!(
+        lab.ask("cat /srv/runs; systemctl is-active app; systemctl is-enabled app"),
+        "ran once ran inactive disabled"
+    );
     assert_says(&lab.muster("node kept ls *"), &["reload:side", "unit:side.service", "processes:reload:plain"]);
 
     let typo = watched("/etc/postgresql/15/main/conf.d/own.conf", "typo = 1", "systemctl restart postgresql@15-main");
     assert_ne!(lab.up_with(&typo).code, 0);
     assert_eq!(lab.ask("runuser -u postgres -- psql -Atc 'select 1' 2>/dev/null"), "1");
+
+    // A site of the host needs the recipe's file. Only `before` keeps nginx running without it.
+    let upstream = "/etc/nginx/conf.d/upstream.conf";
+    for (before, succeeds) in [("true", false), ("nginx -t", true)] {
+        let units = format!("units: {{ nginx: {{ files: [{upstream}], before: '{before}' }} }}");
+        lab.recipe("app", &units, &[(upstream, "log_format own x;")]);
+        lab.up_with("recipe: app").success();
+        lab.ask("echo 'access_log /dev/null own;' > /etc/nginx/sites-enabled/theirs");
+        let removal = lab.up_with("");
+        assert_eq!(removal.code == 0, succeeds, "{removal}");
+        assert_eq!(lab.ask("systemctl is-active nginx; rm /etc/nginx/sites-enabled/theirs"), "active");
+    }
 
     lab.up_with(&watched("/etc/nginx/conf.d/own.conf", "server { listen 8081; }", "systemctl reload nginx")).success();
     lab.wait_for_sites(":8081");

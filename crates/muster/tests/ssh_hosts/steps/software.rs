@@ -12,25 +12,35 @@ fn software_of_a_recipe_is_updated_repaired_and_removed() {
     let lab = Lab::used(1);
     lab.publish_software();
     lab.recipe("tools", &lab.software(1), &[]);
-    lab.up_with("recipe: tools").success();
+    assert_says(&lab.up_with("recipe: tools").exits(1), &["apt would remove nftables"]);
+    assert_says(&lab.muster("up --yes").success(), &["package:nftables"]);
     assert_eq!(lab.ask(VERSIONS), "1 1 installed");
 
     lab.ask("cd /opt/app; echo edited > notes-1; touch upload");
     lab.recipe("tools", &lab.software(2), &[]);
     assert_says(&lab.muster("plan --diff"), &["loses the requirement tool==1", "gets the requirement tool==2"]);
     lab.muster("up --yes").success();
-    assert_eq!(lab.ask("ls /opt/app; cd /opt/env/lib/*/*; ls *.py"), "bin notes-1 notes-2 plugin-2 upload library.py tool.py");
+    assert_eq!(
+        lab.ask("ls /opt/app; cd /opt/env/lib/*/*; ls *.py"),
+        "bin notes-1 notes-2 plugin-2 upload library.py tool.py"
+    );
 
-    lab.ask("rm /opt/app/bin/app /opt/env/lib/*/*/tool.py; dpkg -r engine");
+    lab.ask("rm /opt/app/bin/app /opt/env/lib/*/*/tool.py; dpkg -r engine; echo own >> /opt/env/bin/activate");
     assert_says(&lab.muster("drift"), &["archives[/opt/app]", "pip[/opt/env]", "repositories[vendor]"]);
     lab.muster("up --yes").success();
     assert_eq!(lab.ask(VERSIONS), "2 2 installed");
+    assert_eq!(lab.ask("tail -n 1 /opt/env/bin/activate; sed -i '$d' /opt/env/bin/activate"), "own");
 
     lab.up_with("").success();
-    assert_eq!(lab.ask("find /opt/* | sort; find /etc/apt -name 'vendor*'"), "/opt/app /opt/app/notes-1 /opt/app/upload");
+    assert_eq!(
+        lab.ask("find /opt/* | sort; find /etc/apt -name 'vendor*'"),
+        "/opt/app /opt/app/notes-1 /opt/app/upload"
+    );
     assert_says(&lab.muster("node kept ls *"), &["archive:/opt/app", "package:engine"]);
 
-    lab.ask(&format!("dpkg -r engine; echo 'deb [signed-by={VENDOR}/key.asc] file:{VENDOR} ./' >> /etc/apt/sources.list"));
+    lab.ask(&format!(
+        "dpkg -r engine; echo 'deb [signed-by={VENDOR}/key.asc] file:{VENDOR} ./' >> /etc/apt/sources.list"
+    ));
     lab.recipe("tools", REPOSITORY, &[]);
     assert_says(&lab.up_with("recipe: tools").success(), &["with another key in /etc/apt/sources.list"]);
     lab.hosts.run("a1", "apt-get update && dpkg -s engine");
@@ -44,7 +54,9 @@ fn a_package_goes_down_as_well_as_up_and_gets_its_own_configuration_back() {
         lab.hosts.repository().add("driver", &Package { version, fields, files: &files, ..Package::default() });
     }
     lab.hosts.run("a1", "apt-get update");
-    let up = |version: u8, files: &str| lab.up_with(&format!("cloud_init: {{ packages: [driver={version}] }}, files: {{ {files} }}")).success();
+    let up = |version: u8, files: &str| {
+        lab.up_with(&format!("cloud_init: {{ packages: [driver={version}] }}, files: {{ {files} }}")).success()
+    };
     let both = "/etc/first.conf: ours, /etc/later.conf: ours";
 
     assert_says(&up(1, "/etc/first.conf: ours"), &["package:nftables", "removes it"]);

@@ -29,6 +29,7 @@ wheel library 1
 mkdir -p engine/DEBIAN
 chmod 755 engine/DEBIAN
 printf 'Package: engine\nVersion: 1\nArchitecture: all\nMaintainer: Tests <tests@example.org>\nDescription: a test\n' >Packages
+echo 'Conflicts: nftables' >>Packages
 cp Packages engine/DEBIAN/control
 dpkg-deb -Znone --build engine engine.deb
 printf 'Filename: engine.deb\nSize: %s\nSHA256: %s\n' "$(wc -c <engine.deb)" "$(sum engine.deb)" >>Packages

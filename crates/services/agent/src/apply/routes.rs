@@ -13,9 +13,9 @@ use muster_api::access::{
     CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings, Session,
 };
 use muster_api::{
-    ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, OBSERVE, ObserveRequest, Observed,
-    PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest,
-    StatusReply, TRIAL, TrialRequest, TrialStage,
+    ACCEPT_CHANGES, ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, OBSERVE,
+    ObserveRequest, Observed, PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART, RevokeRequest, Revoked,
+    SETTLE_SHARED, SharedRequest, StatusReply, TRIAL, TrialRequest, TrialStage,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -49,6 +49,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post("/v1/config", configure)
         .post(PREVIEW.path, preview)
         .post(OBSERVE.path, observe)
+        .post(ACCEPT_CHANGES.path, accept_changes)
         .post(CHANGE_KEPT.path, change_kept)
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
@@ -154,6 +155,13 @@ async fn order_trial(
     Payload(request): Payload<TrialRequest, CONFIG_BYTES_MAX>,
 ) -> Result<Json<TrialStage>, Refusal> {
     applier.order_trial(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn accept_changes(
+    State(applier): State<Applier>,
+    Payload(generation): Payload<muster_types::Generation, CONFIG_BYTES_MAX>,
+) -> Result<Json<()>, Refusal> {
+    applier.accept_changes(generation).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn observe(

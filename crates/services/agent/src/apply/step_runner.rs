@@ -437,10 +437,7 @@ impl Worker {
             let Some(mut done) = done else { continue };
             let before = done.memo.clone();
             if step.purpose() == Purpose::Software {
-                let differences = steps::observe(&self.shared.machine, &step.kind, Some(&StepDetails::default()));
-                done.memo.adjusted_paths =
-                    differences.into_iter().flatten().map(|difference| difference.path).collect();
-                done.memo.adjusted_paths.sort();
+                done.memo.adjusted_paths = steps::differing_paths(&self.shared.machine, &step.kind);
             } else {
                 done.memo.adjusted = !steps::holds(&self.shared.machine, &step.kind, &done.memo);
             }

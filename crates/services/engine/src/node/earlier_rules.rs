@@ -124,9 +124,10 @@ fn keep(applied: &Tree, before: &Tree, wanted: &mut Tree) -> bool {
         } else if COMMANDS.contains(&key.as_str()) {
             each(value, before, |value, before| take(value, before, contains(ran, before)));
         } else if key.as_str() == "muster" {
-            let Some((reloads, before)) = child(value, "reload").zip(before.get("reload")) else { continue };
+            let list = if value.get("steps").is_some() { "steps" } else { "reload" };
+            let Some((reloads, before)) = child(value, list).zip(before.get("reload")) else { continue };
             each(reloads, before, |reload, before| {
-                let has_run = ran.get("reload").is_some_and(|ran| contains(ran, before));
+                let has_run = ran.get("reload").or(ran.get("steps")).is_some_and(|ran| contains(ran, before));
                 if let Some((command, before)) = child(reload, "command").zip(before.get("command")) {
                     take(command, before, has_run);
                 }

@@ -34,6 +34,7 @@ pub(crate) async fn run_owner_tasks(node: &mut NodeRun<'_>) -> Result<(), Stop> 
         if !task.once {
             let value = published(node, task).await?;
             run.emitter.redactor.add(vec![Redacted::new(value.clone())]);
+            accept_changes(node).await?;
             set_value(node, &task.key, value);
             continue;
         }
@@ -43,13 +44,31 @@ pub(crate) async fn run_owner_tasks(node: &mut NodeRun<'_>) -> Result<(), Stop> 
             let hook =
                 Hook { on: vec![node.name().clone()], each: false, command: task.path.clone(), timeout: task.timeout };
             drain::run_hook(node, &task.key, &hook, task.timeout).await?;
+            accept_changes(node).await?;
         }
         set_value(node, &task.key, String::new());
         node.save().await?;
     }
     if desired.recipes.has_join_hook && !node.record.values.contains_key(NodeValues::JOINED) {
         drain::run_hooks(node, HookKind::Join, Reason::Join).await?;
+        accept_changes(node).await?;
         set_value(node, NodeValues::JOINED, String::new());
+    }
+    Ok(())
+}
+
+/// A script may delete an installer that came with an archive, and no repair must bring that back.
+async fn accept_changes(node: &NodeRun<'_>) -> Result<(), Stop> {
+    if node.desired.is_none_or(|desired| desired.recipes.setup.is_empty()) {
+        return Ok(());
+    }
+    let generation = node.run.hold.check()?;
+    // Agents before 0.5 lack the route, and repair no software.
+    if let Err(error) = node.link()?.ask(&muster_api::ACCEPT_CHANGES, &generation).await
+        && !error.is_refused("not_found")
+    {
+        let message = format!("what the scripts of its recipes have changed may count as drift: {error}");
+        node.run.emitter.warn(Some(node.name()), message).await;
     }
     Ok(())
 }

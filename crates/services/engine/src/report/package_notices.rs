@@ -38,8 +38,10 @@ async fn of_host(comparison: &Comparison<'_>, node: &DesiredNode, verb: Verb) ->
         return None;
     }
     let output = comparison.run_in_time(node, verb, &simulation::script(&list.packages)).await.ok()?;
-    let notices = simulation::parse(&output)
-        .into_iter()
-        .map(|found| Notice { item: Item::Package(found.package).to_string(), effect: found.effect });
+    let notices = simulation::parse(&output).into_iter().map(|found| Notice {
+        item: Item::Package(found.package).to_string(),
+        effect: found.effect,
+        interrupts_work: true,
+    });
     Some(notices.collect())
 }

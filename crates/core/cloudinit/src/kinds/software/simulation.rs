@@ -5,6 +5,7 @@ use muster_types::shell::quote;
 use crate::Package;
 
 const SCRIPT: &str = include_str!("simulation.sh");
+pub const REMOVED: &str = "the package manager removes it to install other packages";
 
 /// What an installation would do to a package that is installed.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub fn script<'a>(packages: impl IntoIterator<Item = &'a Package>) -> String {
 pub fn parse(output: &str) -> Vec<Consequence> {
     let consequence = |line: &str| {
         let (package, effect) = match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["removes", package] => (package, "the package manager removes it to install other packages".to_owned()),
+            ["removes", package] => (package, REMOVED.to_owned()),
             ["downgrades", package, old, new] => (package, format!("it is downgraded from {old} to {new}")),
             _ => return None,
         };

@@ -44,7 +44,7 @@ with_dnf() {
     done
     [ -n "$missing" ] || return
     # shellcheck disable=SC2086
-    dnf --cacheonly --assumeno --setopt=strict=False install $missing 2>/dev/null | awk '
+    dnf --cacheonly --assumeno --setopt=strict=False '--setopt=*.skip_if_unavailable=True' install $missing 2>/dev/null | awk '
         /^[^ ]/ || NF == 0 { section = $1; next }
         $1 == "replacing" { sub(/\.[^.]*$/, "", $2); if ($2 != name) print "removes", $2; next }
         /^ [^ ]/ { name = $1; if (NF < 3) { getline rest; $0 = $0 rest } }

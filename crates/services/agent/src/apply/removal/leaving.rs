@@ -31,8 +31,9 @@ impl List {
             }
             true
         };
-        list.undo_stage(undoer, Stage::Access, &mut report).await;
-        list.undo_stage(undoer, Stage::BeforeSteps, &mut report).await;
+        for stage in [Stage::Access, Stage::BeforeSteps, Stage::AfterSteps] {
+            list.undo_stage(undoer, stage, &mut report).await;
+        }
 
         let Some(mut restored) = undo::restore(undoer.machine, shared).await? else { return Ok(None) };
         list.entries.retain(|entry| entry.effect.item.path().is_none());

@@ -191,6 +191,13 @@ impl List {
         self.origins.held
     }
 
+    /// Whether the plan has named this item, or could not: older owners do not, and a revert has no plan.
+    pub(in crate::apply) fn is_approved(&self, item: &Item) -> bool {
+        self.origins.approved.contains(&item.to_string())
+            || self.origins.is_earlier
+            || self.origins.irreversible.is_none()
+    }
+
     pub(in crate::apply) fn has(&self, item: &Item) -> bool {
         self.entries.iter().any(|entry| entry.effect.item == *item)
     }
@@ -209,10 +216,12 @@ impl List {
         let wanted = self.wanted(steps);
         let mut left: Vec<Entry> =
             self.entries.iter().rev().filter(|entry| entry.effect.item.has_left(&wanted)).cloned().collect();
+        let has_software = left.iter().any(|entry| matches!(entry.effect.item, Item::Software { .. }));
         left.sort_by_key(|entry| match entry.effect.item {
             Item::MountFlags(_) | Item::Reload(_) => 0,
             Item::Unit(_) => 1,
             Item::Port(_) | Item::Software { .. } => 3,
+            Item::Mount(_) if has_software => 4,
             _ => 2,
         });
         left

@@ -12,6 +12,7 @@ mod reloads;
 mod shared;
 mod units;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -104,6 +105,19 @@ impl List {
         (removals, kept)
     }
 
+    /// Software stays until the steps have installed its successor, unless it is in their way, or on a mount that leaves.
+    fn stage_of(&self, item: &Item, steps: &[Step]) -> Stage {
+        let Item::Software { folder, .. } = item else { return Stage::of(item) };
+        let folder = Path::new(folder);
+        let overlaps = |wanted: &Item| matches!(wanted, Item::Software { folder: other, .. } if folder.starts_with(other) || Path::new(other).starts_with(folder));
+        let contains_it = |left: &Entry| matches!(&left.effect.item, Item::Mount(point) if folder.starts_with(point));
+        if self.wanted(steps).iter().any(overlaps) || self.left(steps).iter().any(contains_it) {
+            Stage::BeforeSteps
+        } else {
+            Stage::AfterSteps
+        }
+    }
+
     /// The driver of edits, reverts and hosts that leave. `report` gets the result of each entry that is due in this stage,
     /// and returns whether to go on.
     async fn undo_stage(
@@ -116,7 +130,7 @@ impl List {
             let item = &entry.effect.item;
             // Somebody may have restricted a mount to rescue its data.
             let is_approved = !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
-            if entry.reason.is_none() && Stage::of(item) == stage && is_approved {
+            if entry.reason.is_none() && self.stage_of(item, undoer.wanted) == stage && is_approved {
                 let undone = self.undo(undoer, &entry, Cause::LeftDocument).await;
                 if !report(&entry, undone) {
                     return;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_api::{Origins, Removal};
 use muster_cloudinit::Watcher;
-use muster_cloudinit::scripted::only_starts_software;
+use muster_cloudinit::scripted::{only_reloads, only_starts_software};
 use muster_cloudinit::{Effect, Item, Reaction, Step};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,12 @@ impl List {
             let Some(reaction) = on_removal.filter(|_| !is_skipped) else { continue };
             let is_restored = |path: &String| self.origins.is_earlier && !still_watched.contains(path);
             files.retain(|path| leaving.contains(path) || is_restored(path));
+            if let Some(cause) = reason_not_to_run(&id, &reaction, old_origins) {
+                if !files.is_empty() {
+                    self.list_failure(Item::FailedReload(id.clone()), &id, cause, recipe);
+                }
+                continue;
+            }
             let mut files: BTreeMap<_, _> =
                 files.into_iter().map(|path| (path.clone(), digest_of(transition.machine, &path))).collect();
             for earlier in self.reloads.waiting.extract_if(.., |waiting| waiting.step == id) {
@@ -184,7 +190,9 @@ impl List {
                 }
                 Reaction::Unit { .. } => "the unit is reloaded after its files are undone",
             };
-            Some(super::removal(&waiting.item(), effect))
+            // A command may do anything without its file.
+            let interrupts_work = !matches!(&waiting.reaction, Reaction::Unit { reloaded, .. } if !reloaded.is_empty());
+            Some(Removal { interrupts_work, ..super::removal(&waiting.item(), effect) })
         };
         due.filter_map(entry).collect()
     }
@@ -213,8 +221,13 @@ impl List {
                 unit::removal::unblock(machine, &blocked).await?;
                 result
             }
-            (Reaction::Unit { name, reloaded }, _) => {
-                unit::removal::refresh(machine, name, due.files.keys().all(|path| reloaded.contains(path))).await
+            (Reaction::Unit { name, reloaded, before }, _) => {
+                let scripts: Vec<String> = before.iter().map(|text| format!("(\n:\n{}\n)\n", text.expose())).collect();
+                let script = format!("set -e\n{}", scripts.concat());
+                let before = reload::script_command(machine, &undoer.folder.join("shell"), &due.step, &script)?;
+                let before = subprocess::run_until(before, Instant::now() + TIMEOUT);
+                unit::removal::refresh(machine, name, due.files.keys().all(|path| reloaded.contains(path)), before)
+                    .await
             }
         };
         if result.is_ok() || attempt == Attempt::Last {
@@ -230,13 +243,17 @@ impl List {
         if let Some(cause) = failure {
             // Its output may contain secrets.
             let cause = format!("it {}", cause.split(": ").next().unwrap_or(cause));
-            let effect = Effect { item: due.item(), step: due.step.clone(), value: Some(Redacted::new(cause.clone())) };
-            self.add(Entry::kept_for(&cause, effect, due.recipe.clone()));
+            self.list_failure(due.item(), &due.step, &cause, due.recipe.clone());
         }
         for waiting in self.reloads.waiting.iter_mut().filter(|waiting| waiting.step == due.step) {
             waiting.files.retain(|path, _| !due.files.contains_key(path));
         }
         self.drop_finished();
+    }
+
+    fn list_failure(&mut self, item: Item, step: &str, cause: &str, recipe: Option<String>) {
+        let effect = Effect { item, step: step.to_owned(), value: Some(Redacted::new(cause.to_owned())) };
+        self.add(Entry::kept_for(cause, effect, recipe));
     }
 
     /// Outside of a run, for the files that have been undone.
@@ -262,5 +279,14 @@ impl List {
         if self.reloads.waiting.is_empty() {
             self.reloads.left_units.clear();
         }
+    }
+}
+
+fn reason_not_to_run(id: &str, reaction: &Reaction, origins: &Origins) -> Option<&'static str> {
+    let Reaction::Command(text) = reaction else { return None };
+    match &origins.irreversible {
+        Some(ids) => ids.contains(id).then_some("it has not run again, since it is irreversible"),
+        None if only_reloads(text.expose()) => None,
+        None => Some("it has not run again, since an earlier version has not recorded whether it is irreversible"),
     }
 }

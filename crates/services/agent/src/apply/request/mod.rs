@@ -55,6 +55,25 @@ impl ParsedRequest {
 }
 
 impl Applier {
+    /// Takes the present state of the software of recipes as intended.
+    pub async fn accept_changes(&self, generation: Generation) -> Result<(), ApplyRefusal> {
+        let _turn = self.shared.orders.lock().await;
+        self.check_generation(generation)?;
+        let Some(run) = self.shared.lock().run.clone() else { return Ok(()) };
+        let shared = Arc::clone(&self.shared);
+        let accept = move || {
+            for step in run.steps().iter().filter(|step| step.purpose() == Purpose::Software) {
+                if let Some(mut done) = shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned())
+                {
+                    done.memo.adjusted_paths = super::steps::differing_paths(&shared.machine, &step.kind);
+                    shared.journal(|journal| journal.done(done))?;
+                }
+            }
+            Ok(())
+        };
+        blocking(accept).await?.map_err(ApplyRefusal::Journal)
+    }
+
     /// Applies a document, or joins the stream if the same one is already being applied. The work continues if the receiver
     /// is dropped.
     ///

@@ -81,6 +81,8 @@ pub(crate) enum StepError {
     Checksum { folder: String, found: String, wanted: String },
     #[error("{path} has a part of this repository with another key, and apt refuses to work with both")]
     OtherSource { path: String },
+    #[error("apt would remove {packages}, which the plan could not know")]
+    UnplannedRemoval { packages: String },
     #[error("there is no free user or group id")]
     NoNumber,
     #[error("another program holds the lock on the user database")]
@@ -179,6 +181,7 @@ impl StepError {
             Self::NoSystemd { .. } => "use an image such as debian-12",
             Self::NoUnit { .. } => "correct its name, or add its package or its unit file",
             Self::OtherSource { .. } => "add the missing components there, or remove that entry",
+            Self::UnplannedRemoval { .. } => "the next plan names that, so run `muster up` again if it is intended",
             Self::Locked => "check which program holds /etc/.pwd.lock, then try again",
             _ => "",
         }

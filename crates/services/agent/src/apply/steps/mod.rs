@@ -59,6 +59,14 @@ pub(super) fn observe(machine: &Machine, kind: &StepKind, done: Option<&StepDeta
     Ok(differences)
 }
 
+/// The paths in which the node differs from a step that it has done, in sorted order.
+pub(super) fn differing_paths(machine: &Machine, kind: &StepKind) -> Vec<String> {
+    let differences = observe(machine, kind, Some(&StepDetails::default()));
+    let mut paths: Vec<String> = differences.into_iter().flatten().map(|difference| difference.path).collect();
+    paths.sort();
+    paths
+}
+
 /// Whether the result of a step still exists. If that is unknown, the step runs again and reports the error.
 pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> bool {
     observe(machine, kind, Some(memo)).is_ok_and(|differences| differences.is_empty())

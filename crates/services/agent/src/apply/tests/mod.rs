@@ -117,7 +117,7 @@ fn request(generation: u64, document: &str) -> ApplyRequest {
         is_on_trial: false,
         withholds_access: false,
         reload: false,
-        origins: muster_api::Origins::default(),
+        origins: muster_api::Origins { irreversible: Some([].into()), ..muster_api::Origins::default() },
         generation: Generation(generation),
         hash: hex::encode(Sha256::digest(document.as_bytes())),
         document: document.to_owned(),

@@ -232,3 +232,19 @@ async fn all_run_again_when_they_are_asked_for_also_after_a_crash() {
     until(async || agent.outcomes().starts_with("Done")).await;
     assert!(node.read("log").matches("b 1").count() >= 3, "{}", node.read("log"));
 }
+
+#[tokio::test]
+async fn a_reload_that_may_be_irreversible_is_listed_instead_of_repeated() {
+    let document = "write_files: [{path: /a}]\nmuster: {reload: [{name: x, files: [/a], command: echo ran >> runs}]}";
+    for irreversible in [None, Some(["reload[x]".to_owned()].into())] {
+        let node = Node::new();
+        let agent = node.agent();
+        let mut request = super::request(1, document);
+        request.origins.irreversible = irreversible;
+        super::reported(agent.applier.apply(request).await.unwrap()).await;
+
+        agent.apply("muster: {prune: true}").await;
+        assert_eq!(node.read("runs"), "ran\n");
+        assert_eq!(agent.applier.kept()[0].item, "reload:x");
+    }
+}

@@ -210,9 +210,6 @@ impl Compiled {
         for part in parts {
             merged = merge::merge(merged, part.tree, out);
         }
-        if version != StepsVersion::with_scripts() {
-            steps::skip_irreversible_reloads(&mut merged);
-        }
         reloads::forget(&mut merged, &group.left_out(index));
         if let Node::Map(entries) = &mut merged.node {
             let is_named = entries.iter().any(|(key, _)| key.text == "hostname" || key.text == "fqdn");

@@ -8,7 +8,6 @@ use muster_doc::{Key, Node, Tree};
 use muster_types::StepsVersion;
 
 use super::reloads::child;
-use crate::compile::group::with_key;
 use crate::compile::merge::kind_of;
 
 /// A rendered part of a configuration.
@@ -41,17 +40,6 @@ pub(super) fn as_scripts(parts: &mut [RenderedPart<'_>]) {
         reloads(&mut part.tree)[0] = reload;
         if let Node::Map(keys) = &mut part.tree.node {
             keys.insert(0, (Key { text: "write_files".to_owned(), span }, Tree::seq(files, span)));
-        }
-    }
-}
-
-/// A reload that cannot be reverted must not run for a removal, unless the file says so.
-pub(super) fn skip_irreversible_reloads(config: &mut Tree) {
-    for reload in reloads(config) {
-        let is_irreversible =
-            reload.get("irreversible").and_then(Tree::as_str).is_some_and(|reason| !reason.trim().is_empty());
-        if is_irreversible && !is_new(reload) {
-            *reload = with_key(reload.clone(), "on_remove", Some(Tree::text("skip", reload.span)));
         }
     }
 }

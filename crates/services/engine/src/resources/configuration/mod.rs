@@ -93,17 +93,17 @@ fn entries_of(notices: BTreeMap<NodeName, Vec<Notice>>) -> impl Iterator<Item = 
             grouped.entry(notice).or_default().push(node.clone());
         }
     }
-    grouped.into_iter().map(|(Notice { item, effect }, nodes)| {
+    grouped.into_iter().map(|(Notice { item, effect, interrupts_work }, nodes)| {
         let reason = format!("on {}: {effect}", fold(&nodes));
         ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, item, reason)
+            .with_risk(Risk { interrupts_work, ..Risk::NONE })
     })
 }
 
-/// The names of the items that these entries of a plan undo.
+/// The names of the items that these entries of a plan undo or change.
 pub(crate) fn removed_items(changes: &[ResourceChange]) -> BTreeSet<String> {
-    let removes =
-        |change: &&ResourceChange| change.kind == ResourceKind::Configuration && change.verb == ResourceVerb::Remove;
-    changes.iter().filter(removes).map(|change| change.name.clone()).collect()
+    let is_item = |change: &&ResourceChange| change.kind == ResourceKind::Configuration;
+    changes.iter().filter(is_item).map(|change| change.name.clone()).collect()
 }
 
 /// What a node that could not be asked may remove.

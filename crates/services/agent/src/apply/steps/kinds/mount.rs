@@ -54,9 +54,9 @@ impl Applies for Mount {
     fn sample() -> Sample {
         Sample {
             documents: ["mounts: [[/dev/data, /srv/data, ext4, ro]]", "mounts: [[/dev/data, /srv/data, ext4, rw]]"],
-            setup: "echo '# none' > etc/fstab",
-            existing: "mkdir srv/data; echo /dev/data /srv/data ext4 noexec 0 0 >> etc/fstab",
-            by_hand: "sed -i /data/d etc/fstab",
+            setup: "echo '# none' | tee fstab > etc/fstab",
+            existing: "mkdir srv/data; echo /dev/data /srv/data ext4 noexec 0 0 | tee -a fstab >> etc/fstab",
+            by_hand: "cp fstab etc",
             probe: "awk '{ print $4 }' etc/fstab",
             shows: ["ro", "rw"],
             kept: &[],

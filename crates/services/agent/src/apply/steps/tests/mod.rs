@@ -372,7 +372,7 @@ async fn packages_are_looked_up_and_installed() {
     node.apply("packages: [curl, absent, [more, '1.0']]").await.unwrap();
     let calls = node.read("usr/bin/calls");
     let calls: Vec<&str> = calls.lines().map(|line| line.split("--quiet ").nth(1).unwrap()).collect();
-    assert_eq!(calls, ["update", "install absent more=1.0"]);
+    assert_eq!(calls, ["update", "install --allow-downgrades absent more=1.0"]);
     let failed = node.apply("packages: [broken]").await.unwrap_err();
     assert!(failed.contains("apt-get install failed"), "{failed}");
     node.write("proc/net/route", "Iface\tDestination\tGateway\n");

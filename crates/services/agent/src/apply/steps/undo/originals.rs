@@ -8,10 +8,14 @@ use super::files::{Found, undo_folder};
 use super::ledger::Ledger;
 use crate::apply::steps::StepError;
 use crate::apply::steps::kinds::software::packages::configuration::{is_shipped, shipped_beside};
+use crate::apply::steps::kinds::software::repository::sources::is_key_of_others;
 
 impl Ledger<'_> {
     /// Returns why the file is not as it would be without the cluster, if so.
     pub(super) fn undo_file(&self, file: &FileChange, is_shared: bool) -> Result<Option<&'static str>, StepError> {
+        if let Some(reason) = self.need_of_others(file) {
+            return Ok(Some(reason));
+        }
         let Some((source, shipped, found)) = self.version_of_package(file) else {
             return self.restore_file(file, is_shared);
         };
@@ -28,6 +32,20 @@ impl Ledger<'_> {
             fs_err::remove_file(&source).map_err(StepError::write(&source))?;
         }
         self.restore_file(&file, is_shared)
+    }
+
+    /// Why a file that the cluster has created must stay.
+    pub(super) fn need_of_others(&self, file: &FileChange) -> Option<&'static str> {
+        (file.original.is_none() && is_key_of_others(self.machine, &file.path))
+            .then_some("another source of apt needs this key")
+    }
+
+    pub(in crate::apply) fn has_written(&self, path: &Path) -> bool {
+        matches!((self.file(path), Found::at(path)), (Ok(Some(file)), Ok(Some(found))) if file.is_written(&found.content))
+    }
+
+    pub(in crate::apply) fn has_created_folder(&self, path: &Path) -> Result<bool, StepError> {
+        Ok(self.get(&Change::Folder(path.to_owned()).key())?.is_some())
     }
 
     /// Where a package has its current version of the file, that version, and the cluster's. `None` if the host had one of

@@ -65,22 +65,36 @@ fn states_after_writes(host: &Host<'_>) -> Vec<(String, Tree)> {
     let folder = host.node.folder.path();
     fs_err::write(folder.join("documents"), format!("{}\n{EMPTY}", host.documents.join("\n"))).unwrap();
 
-    // With -D, the test is the child. With one thread for tests, the agent runs on the one that is traced.
+    // With -D, the test is the child. Programs that it starts are not traced.
     let mut command = Command::new("strace");
-    command.args(["-D", "-y", "-e", &format!("trace={CALLS}"), "-e", &format!("inject={CALLS}:signal=STOP")]);
+    command.args([
+        "-D",
+        "-f",
+        "-b",
+        "execve",
+        "-z",
+        "-y",
+        "-e",
+        &format!("trace={CALLS}"),
+        "-e",
+        &format!("inject={CALLS}:signal=STOP"),
+    ]);
     command.arg(std::env::current_exe().unwrap()).args(["--test-threads=1", "every_kind_continues_after_a_kill"]);
     let mut traced = command.env(VARIABLE, folder).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
 
     let mut states = Vec::new();
     let mut call = String::new();
     for line in BufReader::new(traced.stderr.take().unwrap()).lines().map(Result::unwrap) {
-        if line.starts_with("--- stopped by") {
+        let (thread, line) = line.strip_prefix("[pid ").and_then(|rest| rest.split_once("] ")).unwrap_or(("", &line));
+        // Each thread reports the stop.
+        if line.starts_with("--- stopped by") && (thread.is_empty() || thread.trim() == traced.id().to_string()) {
             if is_lasting(&call) {
-                states.push((call.clone(), Tree::read(folder)));
+                // In rare cases, another thread is still ending a call.
+                states.extend(Tree::try_read(folder).map(|state| (std::mem::take(&mut call), state)));
             }
             kill(Pid::from_raw(traced.id().cast_signed()), Signal::SIGCONT).unwrap();
-        } else if !line.starts_with("---") {
-            call = line;
+        } else if line.contains(") = ") {
+            line.clone_into(&mut call);
         }
     }
     assert!(traced.wait().unwrap().success(), "{}: {call}", host.name);
@@ -90,7 +104,7 @@ fn states_after_writes(host: &Host<'_>) -> Vec<(String, Tree)> {
 /// Leaves out failed calls, pipes, logs, and temporary files before they get their names.
 fn is_lasting(call: &str) -> bool {
     let Some((file, _)) = call.strip_prefix("write(").and_then(|rest| rest.split_once('>')) else {
-        return !call.contains(" = -1 ") && !call.contains("/logs/") && !call.contains("/shell/");
+        return !call.is_empty() && !call.contains("/logs/") && !call.contains("/shell/");
     };
     let is_temporary = file.rsplit('/').next().is_some_and(|name| name.starts_with('.'));
     file.ends_with("/journal") || file.contains("/root/") && !is_temporary

@@ -25,25 +25,29 @@ enum Entry {
 
 impl Tree {
     pub(super) fn read(root: &Path) -> Self {
+        Self::try_read(root).unwrap()
+    }
+
+    pub(super) fn try_read(root: &Path) -> Option<Self> {
         let mut tree = Self::default();
         let mut folders = vec![root.to_owned()];
         while let Some(folder) = folders.pop() {
-            for path in fs_err::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-                let name = path.strip_prefix(root).unwrap().to_owned();
-                let found = path.symlink_metadata().unwrap();
+            for path in fs_err::read_dir(folder).ok()?.flatten().map(|entry| entry.path()) {
+                let name = path.strip_prefix(root).ok()?.to_owned();
+                let found = path.symlink_metadata().ok()?;
                 let entry = if found.is_dir() {
                     folders.push(path);
                     Entry::Folder
                 } else if found.is_symlink() {
-                    Entry::Link(fs_err::read_link(path).unwrap())
+                    Entry::Link(fs_err::read_link(path).ok()?)
                 } else {
-                    tree.times.insert(name.clone(), found.modified().unwrap());
-                    Entry::File(fs_err::read(path).unwrap())
+                    tree.times.insert(name.clone(), found.modified().ok()?);
+                    Entry::File(fs_err::read(path).ok()?)
                 };
                 tree.entries.insert(name, (entry, found.permissions().mode()));
             }
         }
-        tree
+        Some(tree)
     }
 
     /// Writes only what differs.

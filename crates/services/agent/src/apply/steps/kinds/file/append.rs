@@ -31,7 +31,9 @@ pub(in crate::apply) fn apply(file: &FileStep, context: &mut Context<'_>) -> Res
     let mut applied = Applied::default();
     let old = context.memo.appended.take();
     let (appended, changed) = match old {
-        Some(old) if is_still_appended(&spot, &old, &file.content)? => (old, context.interrupted),
+        Some(old) if old.sha256 == digest(&file.content) && is_still_appended(&spot, &old, &file.content)? => {
+            (old, context.interrupted)
+        }
         Some(old) if context.interrupted => {
             remove_partial(&spot, &file.content, &old)?;
             (update(&spot, file, Some(&old), context)?.0, true)
@@ -136,6 +138,10 @@ fn update(
         return Ok((add(spot, content, context)?, true));
     }
     if text[range.clone()] == *content {
+        // A killed run may have replaced the text, but not its record.
+        if let Some(old) = old.filter(|old| old.sha256 != appended.sha256) {
+            Ledger::on(machine).replace_addition(spot.path(), &old.sha256)?;
+        }
         return Ok((appended, false));
     }
 

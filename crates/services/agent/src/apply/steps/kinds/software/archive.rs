@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Component;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -10,6 +11,7 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use muster_api::Difference;
 use muster_cloudinit::Archive;
+use muster_types::host_facts::{HostFacts as _, Selinux};
 use tokio::task::yield_now;
 
 use super::installed::{Content, Entries, Entry, Installed, Name, Stage, copy, move_into_place, sha256_of};
@@ -17,6 +19,8 @@ use super::{blocking, download, take_over};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::{Ids, make_folders};
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::labels;
+use crate::apply::steps::safe_path::Folder;
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::{Ledger, digest};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
@@ -24,10 +28,10 @@ use crate::apply::subprocess;
 #[cfg(test)]
 use crate::apply::tests::Sample;
 
-/// The folder with the current and the previous archive, so that a repair or revert needs no server.
-pub(super) const DOWNLOADS: &str = "downloads";
-/// A larger archive is not kept.
-const KEPT_BYTES_MAX: u64 = 256 << 20;
+/// The agent's folder with the archives that were used last, so that a repair or revert needs no server.
+const DOWNLOADS: &str = "downloads";
+const KEPT_BYTES_MAX: u64 = 512 << 20;
+const FOLDER_MODE: u32 = 0o755;
 
 #[async_trait]
 impl Applies for Archive {
@@ -51,16 +55,15 @@ impl Applies for Archive {
         let machine = context.machine;
         take_over(context)?;
         let mut installed = Installed::read(machine, &self.item(), &self.folder)?;
-        let is_repair = installed.is_of(context.step);
-        let mut ignored = self.overridden.clone();
-        ignored.extend(context.memo.adjusted_paths.iter().filter(|_| is_repair).cloned());
-        if is_repair && installed.differences(&ignored)?.is_empty() {
-            return Ok(Applied::default());
+        let ignored = [&self.overridden[..], &context.memo.adjusted_paths].concat();
+        if installed.is_of(context.step) && installed.differences(&ignored)?.is_empty() {
+            return Ok(Applied { memo: context.memo.clone(), ..Applied::default() });
         }
 
-        let file = fetch(self, &installed, context).await?;
-        installed.manifest.has_unrecorded &= installed.folder.exists();
-        installed.write(Stage::Changing)?;
+        let file = fetch(self, context).await?;
+        let is_repair = installed.begin(context.step)?;
+        let ignored = if is_repair { ignored } else { self.overridden.clone() };
+        installed.manifest.folder_mode.take_if(|_| !installed.folder.exists());
         make_folders(machine, &installed.folder.join("x"), Ids::own())?;
         let staging = installed.staging_path();
         let mut update = Update { installed, source: staging.join("files"), ignored, is_repair };
@@ -81,12 +84,12 @@ impl Applies for Archive {
                 "steps: [{kind: archives, name: /srv/app, url: 'file://$PWD/2.tar', sha256: $(sha256sum < 2.tar | cut -c-64)}]",
             ],
             setup:
-                "real curl tar; mkdir -p 1/lib 2; echo one > 1/run; touch 1/lib/old; echo two > 2/run; ln -s run 2/lib
-                for v in 1 2; do tar cf $v.tar --mtime=@0 -C $v .; done",
+                "real curl tar; mkdir -p 1/lib 2; echo '#!one' > 1/run; touch 1/lib/old; echo '#!two' > 2/run; ln -s run 2/lib
+                chmod +x */run; for v in 1 2; do tar cf $v.tar --mtime=@0 -C $v .; done",
             existing: "mkdir srv/app; echo theirs > srv/app/run; touch srv/app/.upload",
             by_hand: "echo edited > srv/app/run; rm srv/app/lib",
             probe: "cd srv/app && find * && cat run",
-            shows: ["lib lib/old run one", "lib run two"],
+            shows: ["lib lib/old run #!one", "lib run #!two"],
             kept: &[],
         }
     }
@@ -105,6 +108,7 @@ impl Update<'_> {
     async fn run(&mut self, archive: &Archive, file: &Path, context: &mut Context<'_>) -> Result<(), StepError> {
         files::remove_tree(&self.source)?;
         muster_stdx::create_private_dir(&self.source).map_err(StepError::write(&self.source))?;
+        set_folder_mode(&self.source, FOLDER_MODE)?;
         let strip = format!("--strip-components={}", archive.strip);
         let [folder, file] = [self.source.as_path(), file].map(Path::to_string_lossy);
         subprocess::succeed(
@@ -113,6 +117,8 @@ impl Update<'_> {
             &["--extract", "--no-same-owner", &strip, "--directory", &folder, "--file", &file],
         )
         .await?;
+
+        self.set_own_mode()?;
 
         let source = self.source.clone();
         let mut new = blocking(move || list(&source)).await?;
@@ -135,6 +141,28 @@ impl Update<'_> {
             yield_now().await;
         }
         self.installed.replace_entries(new);
+        // The files have the labels of the place where they were unpacked.
+        for names in due.chunks(500).filter(|_| self.installed.machine.facts().selinux() != Selinux::Disabled) {
+            labels::restore(names.iter().map(|name| self.installed.path(name)).collect(), context).await?;
+        }
+        Ok(())
+    }
+
+    /// A folder that the host had keeps its mode: it may be `/usr/local`.
+    fn set_own_mode(&mut self) -> Result<(), StepError> {
+        let installed = &mut self.installed;
+        let mode_of = |path: &Path| path.metadata().map(|found| found.mode() & 0o7777).map_err(StepError::read(path));
+        let mode = mode_of(&self.source)?;
+        if installed.manifest.folder_mode.replace(mode).unwrap_or(FOLDER_MODE) == mode {
+            return Ok(());
+        }
+        if Ledger::on(installed.machine).has_created_folder(&installed.folder)? {
+            set_folder_mode(&installed.folder, mode)?;
+        } else if mode_of(&installed.folder)? & !mode & 0o007 != 0 {
+            installed
+                .machine
+                .warn(format!("{} keeps its mode, although the archive has {mode:04o}", installed.folder.display()));
+        }
         Ok(())
     }
 
@@ -148,7 +176,11 @@ impl Update<'_> {
             entry.is_own = known.is_some_and(|known| known.is_own);
             return Ok(false);
         }
-        if let Some(known) = known.filter(|_| self.is_repair)
+        // What is the same in both versions stays as it is on the node, like the configuration file of a package.
+        let is_same = |known: &&Entry| {
+            !known.is_obsolete && (self.is_repair || known.content.is_same(&entry.content) && known.mode == entry.mode)
+        };
+        if let Some(known) = known.filter(is_same)
             && installed.damage(name, known)?.is_none()
         {
             entry.clone_from(known);
@@ -159,6 +191,9 @@ impl Update<'_> {
 
         if entry.content == Content::Folder {
             entry.is_own = own.is_some();
+            if entry.is_own && found == Content::Folder {
+                set_folder_mode(&path, entry.mode)?;
+            }
             return if path.is_dir() {
                 Ok(false)
             } else {
@@ -173,6 +208,8 @@ impl Update<'_> {
                 *entry = Entry::new(&path, found, false)?;
                 return Ok(false);
             }
+            // It is probably the former version, which must not return.
+            None if installed.manifest.has_unrecorded => drop(installed.save(&path, &path)?),
             None => {
                 copy(&path, &installed.backup_path(name))?;
                 entry.original = Some(found);
@@ -191,10 +228,14 @@ impl Update<'_> {
     }
 }
 
+fn set_folder_mode(path: &Path, mode: u32) -> Result<(), StepError> {
+    Folder::make(path, Ids::own())?.set_owner_and_mode(mode, Ids::UNCHANGED).map(drop)
+}
+
 /// Returns the archive, with the right checksum.
-async fn fetch(archive: &Archive, installed: &Installed<'_>, context: &mut Context<'_>) -> Result<PathBuf, StepError> {
+async fn fetch(archive: &Archive, context: &mut Context<'_>) -> Result<PathBuf, StepError> {
     let wanted = archive.sha256.trim().to_ascii_lowercase();
-    let folder = installed.private_path(DOWNLOADS);
+    let folder = context.scratch.with_file_name(DOWNLOADS);
     let file = folder.join(digest(wanted.as_bytes()));
     let checksum = |file: PathBuf| blocking(move || sha256_of(&file));
     if file.exists() && checksum(file.clone()).await? == wanted {
@@ -223,9 +264,11 @@ fn forget_downloads(current: &Path) -> io::Result<()> {
         downloads.push((found.modified()?, found.len(), entry.path()));
     }
     downloads.sort();
-    for (newer, (_, size, path)) in downloads.into_iter().rev().enumerate() {
-        if newer >= 2 || size > KEPT_BYTES_MAX {
-            fs_err::remove_file(path)?;
+    let mut room = KEPT_BYTES_MAX;
+    for (_, size, path) in downloads.into_iter().rev() {
+        match room.checked_sub(size) {
+            Some(left) => room = left,
+            None => fs_err::remove_file(path)?,
         }
     }
     Ok(())

@@ -4,13 +4,13 @@ mod archive;
 pub(in crate::apply) mod installed;
 pub(in crate::apply) mod packages;
 mod pip;
-mod repository;
+pub(in crate::apply) mod repository;
 
 use std::io;
 use std::path::Path;
 
 use muster_cloudinit::scripted::Setup;
-use muster_cloudinit::{Step, StepKind};
+use muster_cloudinit::{Step, StepHash, StepKind};
 
 use crate::apply::shell;
 use crate::apply::steps::undo::Ledger;
@@ -40,6 +40,15 @@ pub(in crate::apply) fn adopt(machine: &Machine, step: &Step, installer: Install
     } else {
         Ok(())
     }
+}
+
+/// How often the files of the step with this hash have been restored. A unit may still have the former ones open.
+pub(super) fn repairs(machine: &Machine, step: &StepHash) -> u64 {
+    Ledger::on(machine).record(&format!("repairs of {step}")).ok().flatten().unwrap_or_default()
+}
+
+fn count_repair(machine: &Machine, step: &StepHash) -> Result<(), StepError> {
+    Ledger::on(machine).put_record(&format!("repairs of {step}"), &(repairs(machine, step) + 1))
 }
 
 /// From now on, only the agent's own records count.

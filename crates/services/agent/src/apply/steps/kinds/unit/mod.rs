@@ -220,25 +220,31 @@ async fn set_state(unit: &Unit, context: &mut Context<'_>) -> Result<Status, Ste
 
 async fn start(unit: &Unit, action: Action, status: &Status, context: &mut Context<'_>) -> Result<(), StepError> {
     let machine = context.machine;
-    let mut names = if unit.is_template() { status.active.clone() } else { vec![status.id.clone()] };
-    // A socket refuses to start while its service runs, so they restart together.
+    // A socket refuses to start while its service runs.
     let mut services = Vec::new();
     for service in status.triggers.iter().filter(|_| status.id.ends_with(".socket")) {
         services.extend(systemd::status(machine, service)?.active);
     }
-    let action = if services.is_empty() { action } else { Action::Restart };
-    names.extend(services);
+    for service in &services {
+        systemctl(context, &["stop", "--", service]).await?;
+    }
+    let names = if unit.is_template() { &status.active[..] } else { std::slice::from_ref(&status.id) };
+    let started = start_all(names, action, context).await;
+    started.and(start_all(&services, Action::Start, context).await)
+}
+
+async fn start_all(names: &[String], action: Action, context: &mut Context<'_>) -> Result<(), StepError> {
     if names.is_empty() {
         return Ok(());
     }
-
+    let machine = context.machine;
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     undo::systemctl(machine, &[&["reset-failed", "--"], &names[..]].concat()).await;
     let since = Timestamp::now().as_second().to_string();
     match systemctl(context, &[&[action.words().0, "--"], &names[..]].concat()).await {
         Err(StepError::Exit { .. }) => {
             subprocess::run(context, subprocess::command(Path::new(SHELL), &["-c", JOURNAL, names[0], &since])).await?;
-            Err(StepError::UnitFails { unit: unit.name.clone() })
+            Err(StepError::UnitFails { unit: names.join(", ") })
         }
         result => result,
     }

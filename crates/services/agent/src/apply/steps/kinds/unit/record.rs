@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_cloudinit::Unit;
 use serde::{Deserialize, Serialize};
 
+use crate::apply::steps::kinds::software;
 use crate::apply::steps::systemd::Status;
 use crate::apply::steps::undo::{Ledger, digest};
 use crate::apply::steps::{Machine, StepError, files};
@@ -58,7 +59,7 @@ pub(super) fn inputs(machine: &Machine, unit: &Unit, id: &str) -> Inputs {
     let paths = unit.files.iter().chain(unit.definitions(&unit.name)).chain(unit.definitions(id));
     let mut inputs: Inputs = paths.map(|path| (path.clone(), files::digest_of(machine, path))).collect();
     inputs.extend(unit.before.iter().map(|text| (digest(text.as_bytes()), "before".to_owned())));
-    inputs.extend(unit.installed.iter().map(|hash| (hash.to_string(), "software".to_owned())));
+    inputs.extend(unit.installed.iter().map(|hash| (hash.to_string(), software::repairs(machine, hash).to_string())));
     inputs
 }
 

@@ -83,6 +83,9 @@ pub(in crate::apply) async fn restore_state(
             systemctl(machine, &["reset-failed", "--", &unit]).await;
         }
         if !systemctl(machine, &[action.words().0, "--", &unit]).await {
+            if action == Action::Start {
+                return Err(StepError::UnitFails { unit });
+            }
             return Ok(Some("systemd could not return it to its former state"));
         }
     }
@@ -121,10 +124,20 @@ pub(in crate::apply) async fn forget(machine: &Machine, name: &str) -> Result<()
 }
 
 /// Makes a running unit read its files again. The error continues a sentence about it.
-pub(in crate::apply) async fn refresh(machine: &Machine, name: &str, reloads: bool) -> Result<(), String> {
+pub(in crate::apply) async fn refresh(
+    machine: &Machine,
+    name: &str,
+    reloads: bool,
+    before: impl Future<Output = Result<(), String>>,
+) -> Result<(), String> {
     let action = if reloads { Action::Reload } else { Action::Restart };
+    let running = systemd::status(machine, name).map_err(|error| error.one_line())?.active;
+    if running.is_empty() {
+        return Ok(());
+    }
+    before.await.map_err(|cause| format!("has left the unit as it is, since its `before` {cause}"))?;
     systemctl(machine, &["daemon-reload"]).await;
-    for unit in systemd::status(machine, name).map_err(|error| error.one_line())?.active {
+    for unit in running {
         systemctl(machine, &["reset-failed", "--", &unit]).await;
         if !systemctl(machine, &[action.words().0, "--", &unit]).await {
             return Err(format!("failed; see `journalctl -u {unit}`"));

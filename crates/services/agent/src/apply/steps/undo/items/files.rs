@@ -49,6 +49,8 @@ impl Undoer<'_> {
         let (content, _) = file.without_edits(&found.content, false);
         Ok(if file.is_origin_unknown {
             Assessment::OnRequest(NO_RECORD)
+        } else if let Some(reason) = self.ledger().need_of_others(&file) {
+            Assessment::Stays(reason)
         } else if self.is_of_other_host(&file) {
             if file.is_written(&content) {
                 Assessment::OnRequest("another host has written it first")
@@ -87,9 +89,14 @@ impl Undoer<'_> {
             return Ok(Assessment::Stays("its file system is not mounted there"));
         }
 
-        let innermost = self.created_folders(&path)?.into_iter().find(|folder| folder.exists());
+        self.assess_folder(&path)
+    }
+
+    /// A kill may have come between the removal of something and that of its folder.
+    pub(super) fn assess_folder(&self, path: &Path) -> Result<Assessment, StepError> {
+        let innermost = self.created_folders(path)?.into_iter().find(|folder| folder.exists());
         let is_empty = |folder: &Path| fs_err::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none());
-        let has_folder = innermost.is_some_and(is_empty) && !ledger.is_shared(&path);
+        let has_folder = innermost.is_some_and(is_empty) && !self.ledger().is_shared(path);
         Ok(if has_folder { Assessment::Undo("its empty folder is deleted") } else { Assessment::Gone })
     }
 
@@ -239,10 +246,18 @@ impl Undoer<'_> {
             .then_some((found, file))
     }
 
+    fn keys_folder(&self, user: &str) -> Option<PathBuf> {
+        Some(self.machine.inside(&self.machine.directory().user(user).ok()??.home).join(".ssh"))
+            .filter(|folder| folder.exists())
+    }
+
     pub(super) fn assess_keys_file(&self, user: &str) -> Assessment {
         let is_in_kept_home = self.wanted_user(user).is_none() && self.ledger().has_created_user(user);
         match self.own_keys_file(user) {
             Some(_) if !is_in_kept_home => Assessment::Undo("it is deleted after its last key"),
+            None if !is_in_kept_home && let Some(folder) = self.keys_folder(user) => {
+                self.assess_folder(&folder).unwrap_or(Assessment::Gone)
+            }
             _ => Assessment::Gone,
         }
     }
@@ -251,7 +266,7 @@ impl Undoer<'_> {
         match self.own_keys_file(user) {
             Some((found, _)) if !found.content.is_empty() => Ok(Some("it still has keys")),
             Some((_, file)) => self.release(FileChange { block: None, ..file }).map(|()| None),
-            None => Ok(None),
+            None => self.keys_folder(user).map_or(Ok(()), |folder| self.remove_empty_folders(&folder)).map(|()| None),
         }
     }
 }

@@ -6,6 +6,7 @@ pub(in crate::apply) mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -38,6 +39,10 @@ pub(super) struct Manifest {
     pub(super) entries: Entries,
     /// What an update is about to write. After a kill, each path has either that or its former entry.
     pub(super) pending: Entries,
+    /// The hash of the step whose files are being restored.
+    pub(super) repaired_step: Option<String>,
+    /// The mode that the archive gives to the folder itself.
+    pub(super) folder_mode: Option<u32>,
     /// Whether an older agent has installed files without recording them.
     pub(super) has_unrecorded: bool,
     /// The packages and files of a virtual environment that the cluster has not installed.
@@ -52,6 +57,8 @@ pub(super) enum Stage {
     #[default]
     New,
     Changing,
+    /// A change or removal is incomplete, and all that it has installed is recorded.
+    Incomplete,
     /// With the hash of the step.
     Complete(String),
     /// The entries are what had to stay.
@@ -62,6 +69,8 @@ pub(super) enum Stage {
 pub(super) struct Entry {
     pub(super) content: Content,
     pub(super) mode: u32,
+    /// Whether a change of its content is drift. Other files may be settings or data, which their software changes.
+    pub(super) is_program: bool,
     /// False if it was there already.
     pub(super) is_own: bool,
     /// Whether only a former version had it.
@@ -76,7 +85,8 @@ impl Entry {
     /// For something that exists at this path.
     pub(super) fn new(path: &Path, content: Content, is_own: bool) -> Result<Self, StepError> {
         let mode = path.symlink_metadata().map_err(StepError::read(path))?.mode() & 0o7777;
-        Ok(Self { content, mode, is_own, is_obsolete: false, original: None })
+        let is_program = matches!(content, Content::File { .. }) && mode & 0o100 != 0 && starts_like_program(path);
+        Ok(Self { content, mode, is_program, is_own, is_obsolete: false, original: None })
     }
 }
 
@@ -144,6 +154,18 @@ impl<'a> Installed<'a> {
         self.manifest.stage == Stage::Complete(step.hash.to_string())
     }
 
+    /// Records that the files are about to change. Returns whether they are only restored, also after an interruption.
+    pub(super) fn begin(&mut self, step: &Step) -> Result<bool, StepError> {
+        let hash = step.hash.to_string();
+        let is_repair = self.is_of(step) || self.manifest.repaired_step.as_ref() == Some(&hash);
+        if is_repair {
+            super::count_repair(self.machine, &step.hash)?;
+        }
+        self.manifest.repaired_step = is_repair.then_some(hash);
+        self.manifest.has_unrecorded &= self.folder.exists();
+        self.write(Stage::Changing).map(|()| is_repair)
+    }
+
     pub(super) fn path(&self, name: &Name) -> PathBuf {
         self.folder.join(name.path())
     }
@@ -188,11 +210,11 @@ impl<'a> Installed<'a> {
     /// A file that has been given to another account is that account's to change.
     pub(super) fn damage(&self, name: &Name, entry: &Entry) -> Result<Option<&'static str>, StepError> {
         let path = self.path(name);
-        let is_intact = entry.content.is_at(&path)?;
         Ok(match path.symlink_metadata() {
             Err(_) => Some("is missing, and is restored"),
             Ok(found) if Some(found.uid()) != Ids::own().user => None,
-            Ok(_) if !is_intact => Some("was changed, and is restored; the node keeps a copy"),
+            Ok(_) if !entry.is_program && entry.content != Content::Folder => None,
+            Ok(_) if !entry.content.is_at(&path)? => Some("was changed, and is restored; the node keeps a copy"),
             Ok(found) if entry.is_own && found.is_file() && found.mode() & 0o7777 != entry.mode => {
                 Some("gets its mode back")
             }
@@ -210,7 +232,7 @@ impl<'a> Installed<'a> {
     }
 
     /// Saves `version` as a version of `path`, and returns where.
-    fn save(&self, path: &Path, version: &Path) -> Result<PathBuf, StepError> {
+    pub(super) fn save(&self, path: &Path, version: &Path) -> Result<PathBuf, StepError> {
         let hash = match fs_err::read_link(version) {
             Ok(target) => digest(target.as_os_str().as_encoded_bytes()),
             Err(_) => sha256_of(version)?,
@@ -238,6 +260,14 @@ pub(super) fn move_into_place(from: &Path, to: &Path) -> Result<(), StepError> {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(from, to),
         moved => moved.map_err(StepError::write(to)),
     }
+}
+
+/// Archives from other systems mark all their files as executable.
+fn starts_like_program(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let file = SafePath::find(path).ok().flatten().and_then(|spot| spot.read().ok()?);
+    file.is_some_and(|mut file| file.read_exact(&mut start).is_ok())
+        && (start.starts_with(b"#!") || start == *b"\x7fELF")
 }
 
 fn is_empty(folder: &Path) -> bool {

@@ -6,7 +6,6 @@ use muster_cloudinit::Item;
 use tokio::task::yield_now;
 
 use super::{Content, Entry, Installed, Name, Stage, is_empty, move_into_place};
-use crate::apply::steps::kinds::software::archive::DOWNLOADS;
 use crate::apply::steps::kinds::software::pip;
 use crate::apply::steps::safe_path::{Folder, SafePath};
 use crate::apply::steps::undo::undo_folder;
@@ -38,9 +37,10 @@ pub(in crate::apply) async fn remove(
     if matches!(item, Item::Software { kind, .. } if kind == "pip") && installed.manifest.stage == Stage::Changing {
         pip::record_interrupted(&mut installed)?;
     }
-    installed.write(Stage::Changing)?;
+    installed.manifest.repaired_step = None;
+    installed.manifest.folder_mode = None;
+    installed.write(Stage::Incomplete)?;
     files::remove_tree(&installed.staging_path())?;
-    files::remove_tree(&installed.private_path(DOWNLOADS))?;
     installed.delete(|_, _| true).await?;
     undoer.remove_empty_folders(&installed.folder)?;
 

@@ -243,6 +243,15 @@ fn leads_out_6(routes: &str) -> bool {
     routes.lines().any(is_default)
 }
 
+/// The packages that an installation would remove, by the current lists. If apt fails, so will the installation.
+pub(in crate::apply) fn removed_by(machine: &Machine, names: &[String]) -> Vec<String> {
+    let Some(program) = machine.find("apt-get").filter(|_| machine.is_live()) else { return Vec::new() };
+    let mut command = subprocess::command(&program, &["--simulate", "--quiet", "--allow-downgrades", "install", "--"]);
+    command.args(names);
+    let output = subprocess::output_of(command).unwrap_or_default();
+    output.lines().filter_map(|line| line.strip_prefix("Remv ")?.split(' ').next()).map(str::to_owned).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

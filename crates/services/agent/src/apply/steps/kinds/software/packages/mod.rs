@@ -62,9 +62,11 @@ impl Applies for Packages {
         }
         let output =
             subprocess::output_of(subprocess::command(Path::new(SHELL), &["-c", &simulation::script(missing)]));
-        let notices = simulation::parse(&output.unwrap_or_default())
-            .into_iter()
-            .map(|found| Notice { item: Item::Package(found.package).to_string(), effect: found.effect });
+        let notices = simulation::parse(&output.unwrap_or_default()).into_iter().map(|found| Notice {
+            item: Item::Package(found.package).to_string(),
+            effect: found.effect,
+            interrupts_work: true,
+        });
         Forecast { obstacles: Vec::new(), notices: notices.collect() }
     }
 

@@ -89,6 +89,12 @@ pub(super) fn skeleton(folder: &Path) -> Vec<String> {
     paths
 }
 
+/// Whether it has all that `python3 -m venv` creates.
+pub(super) fn is_complete(folder: &Path) -> bool {
+    SKELETON.iter().all(|path| folder.join(path).exists())
+        && distributions(folder).iter().any(|package| package.name == "pip")
+}
+
 fn pythons(folder: &Path) -> impl Iterator<Item = String> {
     names_in(folder.join("lib")).filter(|name| name.starts_with("python"))
 }

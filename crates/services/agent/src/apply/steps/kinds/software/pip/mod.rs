@@ -53,21 +53,27 @@ impl Applies for Pip {
         }
 
         let damaged = prepare(&mut installed, &ignored)?;
-        files::apply(machine, &self.requirements_file())?;
-        let folder = installed.folder.to_string_lossy().into_owned();
-        subprocess::succeed(context, "python3", &["-m", "venv", &folder]).await?;
-        run_pip(&installed, &["-r", &format!("{folder}/requirements.txt")], context).await?;
+        let is_repair = installed.begin(context.step)?;
+        if let Err(error) = install(self, &installed, is_repair, context).await {
+            record_interrupted(&mut installed)?;
+            installed.write(Stage::Incomplete)?;
+            return Err(error);
+        }
 
         let needed = needed(&installed).await;
         let is_needed = |package: &Distribution| needed.as_ref().is_none_or(|needed| needed.contains(&package.name));
-        let (staying, leaving): (Vec<_>, Vec<_>) = distributions(&installed.folder).into_iter().partition(is_needed);
+        let staying: Vec<_> = distributions(&installed.folder).into_iter().filter(is_needed).collect();
         // pip takes a package for complete as long as it has its metadata.
         for package in staying.iter().filter(|package| damaged.contains(&package.metadata)) {
             reinstall(self, &installed, package, context).await?;
         }
 
-        record(&mut installed, &leaving)?;
+        // Only recorded files are deleted: after a kill, somebody else may have installed the other packages.
         let former = std::mem::take(&mut installed.manifest.entries);
+        // A repair leaves edited settings of the environment in place, and they must not count as installed.
+        let settings =
+            skeleton(&installed.folder).into_iter().filter(|_| is_repair).map(|path| Name::of(Path::new(&path)));
+        installed.manifest.entries.extend(settings.filter_map(|name| Some((name.clone(), former.get(&name)?.clone()))));
         record(&mut installed, &staying)?;
         let new = std::mem::replace(&mut installed.manifest.entries, former);
         installed.write(Stage::Changing)?;
@@ -100,7 +106,6 @@ fn prepare(installed: &mut Installed<'_>, ignored: &[String]) -> Result<BTreeSet
     if installed.manifest.stage != Stage::Changing {
         note_others(installed);
     }
-    installed.manifest.has_unrecorded &= installed.folder.exists();
 
     let mut damaged = BTreeSet::new();
     for package in distributions(&installed.folder) {
@@ -118,7 +123,30 @@ fn prepare(installed: &mut Installed<'_>, ignored: &[String]) -> Result<BTreeSet
             }
         }
     }
-    installed.write(Stage::Changing).map(|()| damaged)
+    Ok(damaged)
+}
+
+async fn install(
+    pip: &Pip,
+    installed: &Installed<'_>,
+    is_repair: bool,
+    context: &mut Context<'_>,
+) -> Result<(), StepError> {
+    files::apply(context.machine, &pip.requirements_file())?;
+    let folder = installed.folder.to_string_lossy().into_owned();
+    let present = skeleton(&installed.folder);
+    if !is_repair || !environment::is_complete(&installed.folder) {
+        // Python writes these again.
+        for name in present.iter().map(|path| Name::of(Path::new(path))) {
+            if let Some(entry) = installed.manifest.entries.get(&name)
+                && !entry.content.is_at(&installed.path(&name))?
+            {
+                installed.save_edited(&name)?;
+            }
+        }
+        subprocess::succeed(context, "python3", &["-m", "venv", &folder]).await?;
+    }
+    run_pip(installed, &["-r", &format!("{folder}/requirements.txt")], context).await
 }
 
 fn note_others(installed: &mut Installed<'_>) {
@@ -178,6 +206,7 @@ fn record(installed: &mut Installed<'_>, packages: &[Distribution]) -> Result<()
     for package in packages {
         for file in package.files(&installed.folder)? {
             add(installed, &file.path, &package.name, file.size.zip(file.sha256))?;
+            installed.manifest.entries.entry(Name::of(&file.path)).and_modify(|entry| entry.is_program = true);
         }
     }
     Ok(())

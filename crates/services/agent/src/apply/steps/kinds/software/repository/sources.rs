@@ -2,10 +2,12 @@
 //! command of apt fail.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use muster_cloudinit::Repository;
 
 use crate::apply::steps::files::resolve;
+use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Machine, StepError, files};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -22,9 +24,7 @@ struct Source {
 pub(super) fn of_host(machine: &Machine, repository: &Repository) -> Result<Option<String>, StepError> {
     let own = repository.list_file();
     let Some(wanted) = one_line(&String::from_utf8_lossy(&own.content)) else { return Ok(None) };
-    let entries = fs_err::read_dir(machine.inside("/etc/apt/sources.list.d")).into_iter().flatten().flatten();
-    let mut paths: BTreeSet<String> = entries.map(|entry| machine.path_on_node(&entry.path())).collect();
-    paths.insert("/etc/apt/sources.list".to_owned());
+    let mut paths = source_files(machine);
     paths.remove(&own.path);
 
     let mut found = None;
@@ -55,6 +55,26 @@ pub(super) fn of_host(machine: &Machine, repository: &Repository) -> Result<Opti
         }
         found => Ok(found),
     }
+}
+
+/// Whether the file is a signing key that a source of the host needs.
+pub(in crate::apply) fn is_key_of_others(machine: &Machine, file: &Path) -> bool {
+    let key = machine.path_on_node(file);
+    if !key.starts_with("/etc/apt/keyrings/") {
+        return false;
+    }
+    let is_own = |path: &String| Ledger::on(machine).has_written(&machine.inside(path));
+    let others = source_files(machine).into_iter().filter(|path| !is_own(path));
+    let mut texts = others.filter_map(|path| fs_err::read_to_string(machine.inside(&path)).ok());
+    texts.any(|text| text.lines().any(|line| !line.starts_with('#') && line.contains(&key)))
+}
+
+fn source_files(machine: &Machine) -> BTreeSet<String> {
+    let entries = fs_err::read_dir(machine.inside("/etc/apt/sources.list.d")).into_iter().flatten().flatten();
+    let mut paths: BTreeSet<String> = entries.map(|entry| machine.path_on_node(&entry.path())).collect();
+    paths.insert("/etc/apt/sources.list".to_owned());
+    paths.retain(|path| matches!(path.rsplit('.').next(), Some("list" | "sources")));
+    paths
 }
 
 fn one_line(line: &str) -> Option<Source> {

@@ -1,0 +1,100 @@
+//! What archives, virtual environments and repositories must not destroy.
+
+use muster_cloudinit::{Archive, Pip, Repository};
+use muster_types::Generation;
+
+use super::{EMPTY, Host, Sample, last, shell};
+use crate::apply::steps::kinds::Applies as _;
+
+fn archive_with_data() -> Sample {
+    let setup = "real curl tar; mkdir -m 700 1; cd 1; echo '#!one' > run; chmod +x run; echo seed > db; touch installer
+        tar cf ../1.tar .; echo '#!two' > run; tar cf ../2.tar .";
+    Sample { setup, ..Archive::sample() }
+}
+
+#[tokio::test]
+async fn data_and_the_changes_of_scripts_outlast_repairs() {
+    let sample = archive_with_data();
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    let state = || shell(&host.node, "cd srv/app; stat -c %a .; ls; cat run db");
+    host.apply(&agent, &host.documents[0], "").await;
+    shell(&host.node, "rm srv/app/installer");
+    agent.applier.accept_changes(Generation(1)).await.unwrap();
+    shell(&host.node, "echo row >> srv/app/db");
+    assert_eq!(agent.applier.drifted().await, [""; 0]);
+
+    shell(&host.node, "rm srv/app/run; mv bin/tar .");
+    assert!(last(&agent.apply(&host.documents[0]).await).starts_with("Failed"));
+    shell(&host.node, "mv tar bin");
+    host.apply(&agent, &host.documents[0], "").await;
+    assert_eq!(state(), "700 db run #!one seed row");
+
+    host.apply(&agent, &host.documents[1], "").await;
+    assert_eq!(state(), "700 db installer run #!two seed row");
+}
+
+#[tokio::test]
+async fn an_archive_stays_until_its_successor_is_there_and_returns_without_a_server() {
+    let sample = Archive::sample();
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    let moved = host.documents[1].replace("/srv/app", "/srv/new");
+    host.apply(&agent, &host.documents[0], "").await;
+
+    shell(&host.node, "mv 2.tar later; mv 1.tar 2.tar");
+    assert!(agent.apply(&moved).await.concat().contains("has the SHA-256"));
+    assert_eq!(shell(&host.node, "ls srv; cat srv/*/run"), "app #!one");
+
+    shell(&host.node, "mv later 2.tar");
+    host.apply(&agent, &moved, "").await;
+    host.apply(&agent, &host.documents[0], "").await;
+    assert_eq!(shell(&host.node, "ls srv; cat srv/*/run"), "app #!one");
+}
+
+#[tokio::test]
+async fn software_leaves_before_its_mount() {
+    let sample = Archive::sample();
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    host.apply(&agent, &host.documents[0].replacen('{', "{mounts: [[/dev/data, /srv]], ", 1), "").await;
+    let mut events = agent.apply(EMPTY).await;
+    events.retain(|event| event.ends_with(" done"));
+    assert_eq!(events, ["remove[archive:/srv/app] done", "remove[mount:/srv] done"]);
+}
+
+#[tokio::test]
+async fn the_files_of_an_older_agent_do_not_return_after_an_update() {
+    let sample = Archive::sample();
+    let scripted =
+        "cp -r 1 srv/app; mkdir var/lib/muster-setup; touch var/lib/muster-setup/archives-srv-app; rm -r srv/app/lib";
+    let host = Host::new(String::new(), &sample, scripted);
+    let agent = host.node.agent();
+    host.apply(&agent, &host.documents[1], "").await;
+    host.apply(&agent, EMPTY, "").await;
+    assert_eq!(shell(&host.node, "ls srv/app; cat var/backups/muster/srv/app/run/*"), "#!one");
+}
+
+#[tokio::test]
+async fn a_package_that_somebody_installs_after_a_failure_stays() {
+    let sample = Pip::sample();
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    assert!(last(&agent.apply(&host.documents[1].replace("app==", "no/such==")).await).starts_with("Failed"));
+    shell(&host.node, "echo mine==1 > mine; srv/env/bin/python3 -I -m pip install -r $PWD/mine");
+    host.apply(&agent, &host.documents[1], "").await;
+    host.apply(&agent, EMPTY, "").await;
+    assert_eq!(shell(&host.node, sample.probe), "mine-1");
+}
+
+#[tokio::test]
+async fn a_key_stays_while_a_source_of_the_host_needs_it() {
+    let sample = Repository::sample();
+    let source = "echo 'deb [signed-by=/etc/apt/keyrings/v.asc] http://vendor other' > etc/apt/sources.list";
+    let host = Host::new(String::new(), &sample, source);
+    let agent = host.node.agent();
+    host.apply(&agent, &host.documents[0], "").await;
+    host.apply(&agent, EMPTY, "").await;
+    assert_eq!(shell(&host.node, "ls etc/apt/*/*"), "etc/apt/keyrings/v.asc");
+    assert_eq!(agent.applier.kept()[0].item, "file:/etc/apt/keyrings/v.asc");
+}
