@@ -65,7 +65,9 @@ impl Listed for Reload {
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
         let ListEntry { tree, name, files, timeout } = entry;
-        check_name(fields, present(tree, "name")?, &name);
+        if let Some(place) = present(tree, "name").filter(|name| name.as_str().is_some()) {
+            check_name(fields, place, &name);
+        }
         match present(tree, "files") {
             None => fields.missing(tree, "an item of `reload`", "files"),
             Some(list) if list.as_seq().is_some_and(|items| items.iter().all(Tree::is_null)) => {

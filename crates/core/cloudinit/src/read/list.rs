@@ -76,15 +76,16 @@ pub(crate) fn entry(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
     let kind = tree.get("kind").and_then(Tree::as_str).unwrap_or("reload");
     let what = format!("an item of `{kind}`");
     fields.mapping(tree, &what)?;
-    let Some(name) = present(tree, "name") else {
+    if present(tree, "name").is_none() {
         fields.missing(tree, &what, "name");
-        return None;
-    };
-    let name = fields.text(name, "`name`")?;
+    }
+    // The other keys are checked in any case.
+    let name = fields.optional_text(tree, "name").unwrap_or_default();
+    let has_name = !name.is_empty();
     let files = present(tree, "files").and_then(Tree::as_seq).unwrap_or_default();
     let files: BTreeSet<String> = files.iter().filter_map(Tree::as_str).map(plain_path).collect();
     let entry = ListEntry { tree, name, files: files.into_iter().collect(), timeout: timeout(fields, tree) };
-    StepKind::read(kind, fields, entry)
+    StepKind::read(kind, fields, entry).filter(|_| has_name)
 }
 
 pub(crate) fn read_entry<K: Listed>(

@@ -66,7 +66,7 @@ pub fn only_starts_software(recipe: &str, id: &str) -> bool {
     name.starts_with("disks-") || SKIPPED.iter().any(|(owner, names)| is_of(owner) && names.contains(&name))
 }
 
-/// Whether a reload is safe to repeat although nobody knows whether its file has marked it as irreversible.
+/// Whether a reload is certain to be safe to repeat, and to have no lasting effect of its own.
 pub fn only_reloads(text: &str) -> bool {
     let mut commands = text.split(['&', '|', ';', '\n']).map(str::trim).filter(|command| !command.is_empty());
     commands.all(|command| RELOADING.iter().any(|start| command.starts_with(start)))

@@ -97,8 +97,7 @@ impl List {
                 (Err(error), _) => kept.push(entry.kept(&muster_stdx::chain(&error))),
             }
         }
-        let reloads = self.predict_reloads(undoer, &removals);
-        kept.retain(|kept| reloads.iter().all(|reload| reload.item != kept.item));
+        let reloads = self.predict_reloads(undoer, &removals, &mut kept);
         removals.extend(reloads);
         kept.sort();
         kept.dedup_by(|one, other| one.item == other.item);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster_api::{Origins, Removal};
+use muster_api::{Kept, Origins, Removal};
 use muster_cloudinit::Watcher;
 use muster_cloudinit::scripted::{only_reloads, only_starts_software};
 use muster_cloudinit::{Effect, Item, Reaction, Step};
@@ -62,6 +62,11 @@ impl Waiting {
         })
     }
 
+    /// Other commands may have lasting effects, which stay listed as kept.
+    fn leaves_nothing(&self) -> bool {
+        matches!(&self.reaction, Reaction::Command(text) if only_reloads(text.expose()))
+    }
+
     /// The name that plans and lists give it.
     pub(super) fn item(&self) -> Item {
         Item::FailedReload(match &self.reaction {
@@ -96,6 +101,9 @@ impl List {
 
             let is_skipped = recipe.as_ref().is_some_and(|recipe| only_starts_software(recipe, &id));
             let Some(reaction) = on_removal.filter(|_| !is_skipped) else { continue };
+            if let Reaction::Unit { name, .. } = &reaction {
+                files.extend(unit::removal::recorded_files(transition.machine, name));
+            }
             let is_restored = |path: &String| self.origins.is_earlier && !still_watched.contains(path);
             files.retain(|path| leaving.contains(path) || is_restored(path));
             if let Some(cause) = reason_not_to_run(&id, &reaction, old_origins) {
@@ -160,8 +168,13 @@ impl List {
         due
     }
 
-    /// The entries of a plan for the reloads that would run after these removals.
-    pub(super) fn predict_reloads(&self, undoer: &Undoer<'_>, removals: &[Removal]) -> Vec<Removal> {
+    /// The entries of a plan for the reloads that would run after these removals. Updates what would be `kept`.
+    pub(super) fn predict_reloads(
+        &self,
+        undoer: &Undoer<'_>,
+        removals: &[Removal],
+        kept: &mut Vec<Kept>,
+    ) -> Vec<Removal> {
         let pending = self.pending_paths(undoer.wanted);
         let changes = |(path, digest): (&String, &String)| {
             if pending.contains(path) {
@@ -194,6 +207,9 @@ impl List {
             let interrupts_work = !matches!(&waiting.reaction, Reaction::Unit { reloaded, .. } if !reloaded.is_empty());
             Some(Removal { interrupts_work, ..super::removal(&waiting.item(), effect) })
         };
+        for waiting in due.clone().filter(|waiting| waiting.leaves_nothing()) {
+            kept.retain(|kept| kept.item != waiting.item().to_string());
+        }
         due.filter_map(entry).collect()
     }
 
@@ -238,7 +254,9 @@ impl List {
     }
 
     pub(super) fn finish_reload(&mut self, due: &Waiting, failure: Option<&String>) {
-        self.remove(&Item::Reload(due.step.clone()));
+        if due.leaves_nothing() {
+            self.remove(&Item::Reload(due.step.clone()));
+        }
         self.remove(&due.item());
         if let Some(cause) = failure {
             // Its output may contain secrets.
@@ -252,6 +270,7 @@ impl List {
     }
 
     fn list_failure(&mut self, item: Item, step: &str, cause: &str, recipe: Option<String>) {
+        self.remove(&Item::Reload(step.to_owned()));
         let effect = Effect { item, step: step.to_owned(), value: Some(Redacted::new(cause.to_owned())) };
         self.add(Entry::kept_for(cause, effect, recipe));
     }

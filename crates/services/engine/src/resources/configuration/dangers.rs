@@ -1,8 +1,13 @@
 //! Names the commands and deletions of a plan that can destroy data.
 
-use muster_cloudinit::{Absent, Class, Step, StepKind};
+use std::collections::BTreeMap;
+
+use muster_cloudinit::scripted::only_starts_software;
+use muster_cloudinit::{Absent, Class, Item, Reaction, Step, StepKind, parse_document};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
+use muster_store::NodeRecord;
 use muster_types::ResourceKind;
+use muster_types::{NodeName, fold};
 
 use crate::EngineConfig;
 use crate::inspect::observe::Observation;
@@ -53,23 +58,42 @@ pub(super) fn of_edit(comparison: &Comparison<'_>, prepared: &Prepared, action: 
     changes.into_iter().map(|change| change.destroying_data_of(node)).collect()
 }
 
-/// Each `undo` that runs on the existing hosts which these actions give back.
+/// Each `undo` and reload that runs on the existing hosts which these actions give back.
 pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actions: &[Action]) -> Vec<ResourceChange> {
     let mut changes = Vec::new();
+    let mut reloads: BTreeMap<Item, Vec<NodeName>> = BTreeMap::new();
     for action in actions.iter().filter(|action| action.verb.is_destructive() && !action.extra) {
         let is_host = action
             .machine
             .as_ref()
             .is_some_and(|machine| config.providers.of(machine).capabilities().existing_hosts.is_some());
-        let Some(record) = observation.records.get(&action.node).filter(|record| is_host && !record.keep) else {
+        let Some(record) = observation.records.get(&action.node).filter(|_| is_host) else {
             continue;
         };
-        for effect in undone_commands(record) {
+        for item in last_reloads(record) {
+            reloads.entry(item).or_default().push(action.node.clone());
+        }
+        for effect in undone_commands(record).into_iter().filter(|_| !record.keep) {
             let reason = format!("the `undo` of {} runs when the host leaves", effect.step);
             let change =
                 ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, effect.item.to_string(), reason);
             changes.push(change.with_risk(Risk::LOSES_DATA).on(&action.node));
         }
     }
+    changes.extend(reloads.into_iter().map(|(item, nodes)| {
+        let reason = format!("on {}: it may run once more, after its files are undone", fold(&nodes));
+        ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, item.to_string(), reason)
+    }));
     changes
+}
+
+/// Only the node knows the recipe of each reload, and whether its files will change.
+fn last_reloads(record: &NodeRecord) -> impl Iterator<Item = Item> {
+    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok()).unwrap_or_default();
+    let steps =
+        document.steps.into_iter().filter(|step| step.undo.is_none() && !only_starts_software("", step.id.as_str()));
+    let commands = steps.filter(|step| {
+        matches!(step.kind.watcher().and_then(|watcher| watcher.on_removal), Some(Reaction::Command(_)))
+    });
+    commands.map(|step| Item::Reload(step.id.to_string()))
 }

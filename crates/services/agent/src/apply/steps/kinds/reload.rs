@@ -66,7 +66,7 @@ impl Applies for Reload {
             by_hand: "echo edited > srv/conf; sh load",
             probe: "cat loaded",
             shows: ["one", "two"],
-            kept: &[],
+            kept: &["reload:app"],
         }
     }
 }

@@ -77,6 +77,18 @@ async fn every_kind_keeps_the_contract() {
     }
 }
 
+#[tokio::test]
+async fn keys_leave_the_former_home_of_an_account() {
+    let sample = <muster_cloudinit::User as crate::apply::steps::kinds::Applies>::sample();
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    for (setting, home) in [("", "root"), ("homedir: /srv/moved", "srv/moved"), ("", "root")] {
+        let user = format!("{{name: root, ssh_authorized_keys: [ssh-rsa AAAAkey], {setting}}}");
+        host.apply(&agent, &format!("{EMPTY}\nusers: [{user}]"), setting).await;
+        assert_eq!(shell(&host.node, "grep -rl AAAAkey root srv"), format!("{home}/.ssh/authorized_keys"));
+    }
+}
+
 /// `MUSTER_KIND=Unit` chooses one kind.
 fn chosen_samples() -> Vec<(&'static str, Sample)> {
     let mut all = samples();

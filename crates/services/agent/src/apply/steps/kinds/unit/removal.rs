@@ -123,6 +123,12 @@ pub(in crate::apply) async fn forget(machine: &Machine, name: &str) -> Result<()
     Record::remove(machine, name)
 }
 
+/// The files with which the unit was last started. For an alias, the document alone does not name all of them.
+pub(in crate::apply) fn recorded_files(machine: &Machine, name: &str) -> Vec<String> {
+    let inputs = Record::read(machine, name).ok().flatten().and_then(|record| record.started_with);
+    inputs.unwrap_or_default().into_keys().filter(|key| key.starts_with('/')).collect()
+}
+
 /// Makes a running unit read its files again. The error continues a sentence about it.
 pub(in crate::apply) async fn refresh(
     machine: &Machine,

@@ -103,6 +103,7 @@ fn setting_differences(machine: &Machine, user: &User) -> Observation {
     let field = |table: &Table, index| table.field(name, index).unwrap_or_default().to_owned();
     let primary_group =
         user.primary_group.clone().filter(|wanted| machine.directory().gid(wanted).ok() != Some(found.gid));
+    let refusal = if found.is_local { String::new() } else { format!(" (refused: {name} comes from a directory)") };
     let settings = [
         ("/etc/passwd", "id", found.uid.to_string(), user.uid.map(|uid| uid.to_string())),
         ("/etc/passwd", "primary group", group.name_of(found.gid), primary_group),
@@ -119,7 +120,7 @@ fn setting_differences(machine: &Machine, user: &User) -> Observation {
     ];
     let differences = settings.into_iter().filter_map(|(path, what, old, new)| {
         let new = new.filter(|new| *new != old)?;
-        Some(Difference::new(path, format!("the {what} of {name} changes from '{old}' to '{new}'")))
+        Some(Difference::new(path, format!("the {what} of {name} changes from '{old}' to '{new}'{refusal}")))
     });
     Ok(differences.collect())
 }
