@@ -33,10 +33,10 @@ impl Lab {
 
     pub(crate) fn on(hosts: SshHosts) -> Self {
         Self::with_program(hosts, &crate::program())
-}
+    }
 
-pub(crate) fn with_program(hosts: SshHosts, program: &Path) -> Self {
-Self { _inside: hosts.enter(), sandbox: Sandbox::new(program), hosts }
+    pub(crate) fn with_program(hosts: SshHosts, program: &Path) -> Self {
+        Self { _inside: hosts.enter(), sandbox: Sandbox::new(program), hosts }
     }
 
     /// Writes the cluster file with these keys for the group `web`.

@@ -14,6 +14,6 @@ mod compile {
     mod relations;
     mod released;
     mod scripted;
-mod speed;
+    mod speed;
     mod templates;
 }

@@ -69,7 +69,8 @@ impl Repository {
         let version = if package.version.is_empty() { "1" } else { package.version };
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: Tests <tests@example.org>\n\
-             Description: made by a test\n{}", package.fields
+             Description: made by a test\n{}",
+            package.fields
         );
         fs_err::write(inside("DEBIAN/control"), &control).unwrap();
         if !package.script.is_empty() {

@@ -13,7 +13,8 @@ use crate::lab::{Lab, PATIENCE};
 
 const UNIT: &str = "[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n";
 const VENDOR: &str = "/run/repository/vendor";
-const REPOSITORY: &str = "repositories: { vendor: { source: 'file:/run/repository/vendor ./', key: key.asc, packages: [engine] } }";
+const REPOSITORY: &str =
+    "repositories: { vendor: { source: 'file:/run/repository/vendor ./', key: key.asc, packages: [engine] } }";
 
 impl Lab {
     /// Writes a recipe with these files, each by its path on the node.

@@ -8,10 +8,12 @@ use crate::lab::{Lab, TRACES, assert_says};
 const SITE: &str = "/etc/nginx/conf.d/tools.conf";
 const GROUP: &str = "recipe: tools, cloud_init: { runcmd: [echo command >> /srv/runs] }";
 /// Changes when a unit restarts, a command runs or software is installed.
-const HISTORY: &str = "systemctl show -P InvocationID app nginx; cat /srv/runs; stat -c %z /opt/app/bin/app /opt/env/pyvenv.cfg";
+const HISTORY: &str =
+    "systemctl show -P InvocationID app nginx; cat /srv/runs; stat -c %z /opt/app/bin/app /opt/env/pyvenv.cfg";
 
 fn write_recipe(lab: &Lab, version: u8, more_units: &str) {
-    let units = format!("units: {{ app: {{ before: echo start >> /srv/runs }}, nginx: {{ files: [{SITE}] }}, {more_units} }}");
+    let units =
+        format!("units: {{ app: {{ before: echo start >> /srv/runs }}, nginx: {{ files: [{SITE}] }}, {more_units} }}");
     let files = [("/etc/systemd/system/app.service", UNIT), (SITE, "server { listen 8081; }")];
     lab.recipe("tools", &format!("{}\n{units}", lab.software(version)), &files);
 }
@@ -56,7 +58,10 @@ fn an_upgrade_restarts_nothing_and_earlier_versions_return() {
         assert_eq!(versions(), "1 1");
         lab.muster("down --yes").success();
         lab.wait_for_sites("");
-        assert_eq!(lab.ask(&format!("systemctl is-active app nginx; {TRACES}")), "inactive active /var/lib/muster-setup");
+        assert_eq!(
+            lab.ask(&format!("systemctl is-active app nginx; {TRACES}")),
+            "inactive active /var/lib/muster-setup"
+        );
     });
 }
 
@@ -71,7 +76,10 @@ fn what_the_released_agent_has_configured_can_be_removed() {
         lab.up_with("").success();
         lab.wait_for_sites("");
         assert_eq!(lab.ask("find /etc -name 'vendor.*' -o -name muster-configured.conf -o -path '/etc/muster/*'"), "");
-        assert_eq!(lab.ask("systemctl restart nginx; systemctl is-active app nginx; /opt/app/bin/app"), "inactive active 1");
+        assert_eq!(
+            lab.ask("systemctl restart nginx; systemctl is-active app nginx; /opt/app/bin/app"),
+            "inactive active 1"
+        );
         assert_says(&lab.muster("node kept ls *"), &["archive:/opt/app", "pip:/opt/env", "an earlier version"]);
     });
 }

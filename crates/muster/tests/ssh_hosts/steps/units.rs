@@ -5,7 +5,6 @@ use muster_testkit::Package;
 use super::UNIT;
 use crate::lab::{Lab, TRACES, assert_says};
 
-
 #[test]
 fn after_a_failed_first_run_only_a_new_unit_waits_for_its_configuration() {
     let lab = Lab::used(1);
@@ -56,9 +55,18 @@ fn every_type_of_unit_follows_its_files_and_returns_to_its_former_state() {
         lab.recipe("web", units, &files);
     };
     let site = "/etc/nginx/conf.d/wiki.conf";
-    lab.recipe("wiki", &format!("units: {{ nginx: {{ files: [{site}], on_change: reload }} }}"), &[(site, "server { listen 8081; }")]);
-    let states = || lab.ask("systemctl is-active report.timer worker@a cron postgresql@15-main; systemctl is-enabled cron");
-    let limits = |units: &str| lab.ask(&format!("for unit in {units}; do prlimit -n -o HARD --noheadings -p $(systemctl show -P MainPID $unit); done"));
+    lab.recipe(
+        "wiki",
+        &format!("units: {{ nginx: {{ files: [{site}], on_change: reload }} }}"),
+        &[(site, "server { listen 8081; }")],
+    );
+    let states =
+        || lab.ask("systemctl is-active report.timer worker@a cron postgresql@15-main; systemctl is-enabled cron");
+    let limits = |units: &str| {
+        lab.ask(&format!(
+            "for unit in {units}; do prlimit -n -o HARD --noheadings -p $(systemctl show -P MainPID $unit); done"
+        ))
+    };
     let limits_before = limits("nginx ssh");
 
     web(2000);
