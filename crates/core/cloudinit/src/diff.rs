@@ -13,8 +13,7 @@
 use std::collections::BTreeMap;
 
 use crate::document::CloudConfig;
-use crate::scripted;
-use crate::{Class, Section, Step, StepId, StepKind};
+use crate::{Class, Section, Step, StepId, StepKind, scripted};
 
 /// Size limit of the table used to compare two lists; longer differences count as entirely changed.
 const CELLS_MAX: usize = 1 << 18;

@@ -6,10 +6,7 @@ use muster_doc::{Diagnostic, SourceMap, Tree};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::keys;
-use crate::read;
-use crate::scripted;
-use crate::{Followed, Step, StepHash, StepId, StepKind};
+use crate::{Followed, Step, StepHash, StepId, StepKind, keys, read, scripted};
 
 /// Maximum number of steps in a document.
 pub const STEPS_MAX: usize = 2_000;

@@ -8,8 +8,7 @@ use std::fmt;
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
-use crate::access;
-use crate::step::Step;
+use crate::access::lists_rights;
 
 /// The paths of files that restrict access begin with one of these.
 const RESTRICTIONS: [&str; 11] = [
@@ -156,7 +155,7 @@ impl Item {
 
     /// Whether it is, or is a part of, a file of sudo rules, SSH keys, logins or NFS exports.
     pub fn is_list_of_rights(&self) -> bool {
-        matches!(self, Self::File(path) | Self::Addition { path, .. } if access::lists_rights(path))
+        matches!(self, Self::File(path) | Self::Addition { path, .. } if lists_rights(path))
     }
 
     /// Whether it may be a restriction.
@@ -227,22 +226,4 @@ impl fmt::Display for Item {
             Self::Port(port) => write!(f, "port:{port}"),
         }
     }
-}
-
-impl Step {
-    /// Keys, sudo rules and memberships are not among them; see [`crate::grants`].
-    pub fn effects(&self) -> Vec<Effect> {
-        let items = self.kind.declared().items(self);
-        let effect = |(item, value): (Item, Option<String>)| Effect {
-            item,
-            step: self.id.to_string(),
-            value: value.map(Redacted::new),
-        };
-        items.into_iter().map(effect).collect()
-    }
-}
-
-/// Everything that these steps want on a node.
-pub fn items(steps: &[Step]) -> BTreeSet<Item> {
-    steps.iter().flat_map(Step::effects).map(|effect| effect.item).collect()
 }

@@ -1,11 +1,27 @@
 //! Computes content hashes of steps. Fields are hashed with names and lengths, so that different steps never collide.
 
-use sha2::{Digest as _, Sha256};
+use std::fmt;
 
-use crate::step::StepHash;
+use sha2::{Digest as _, Sha256};
 
 /// Incremented when the meaning of a field changes, so that old hashes do not match by accident.
 const FORMAT: &str = "muster-step-1";
+
+/// SHA-256 of everything that determines what a step does, in lower-case hex. Its position in the document is not included.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StepHash(pub(crate) String);
+
+impl StepHash {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for StepHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
 
 pub(crate) struct Fingerprint(Sha256);
 

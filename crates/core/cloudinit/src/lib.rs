@@ -23,7 +23,7 @@ pub use access::grants::{Grant, GrantKind, ended_passwords, ends_access, grants,
 pub use append::{find_addition, place_addition};
 pub use diff::{Change, Commands, align, diff};
 pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document, read_step};
-pub use effect::{AccountField, Effect, Item, items};
+pub use effect::{AccountField, Effect, Item};
 pub use keys::supported_keys;
 pub use kinds::absent::Absent;
 pub use kinds::command::{Command, Section};
@@ -48,6 +48,6 @@ pub use kinds::{Execution, Purpose, Reaction, StepKind, Watcher};
 pub use merge_applied::with_past;
 pub use message::expand_message;
 pub use read::plain_path;
-pub use step::{Class, Step, StepHash, StepId};
+pub use step::{Class, Step, StepHash, StepId, items};
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
 pub use withheld::{Barred, Withheld};

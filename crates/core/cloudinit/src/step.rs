@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use muster_types::Redacted;
+
+pub use crate::fingerprint::StepHash;
 use crate::kinds::{Execution, Purpose};
-use crate::{Absent, FileStep, Item, StepKind};
+use crate::{Absent, Effect, FileStep, Item, StepKind};
 
 /// Names a step within its document: `runcmd[2]` (counted from 0), `write_files[/etc/motd]`, `users[deploy]`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,22 +21,6 @@ impl StepId {
 }
 
 impl fmt::Display for StepId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-/// SHA-256 of everything that determines what a step does, in lower-case hex. Its position in the document is not included.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct StepHash(pub(crate) String);
-
-impl StepHash {
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for StepHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
     }
@@ -59,6 +46,17 @@ pub enum Class {
 }
 
 impl Step {
+    /// Keys, sudo rules and memberships are not among them; see [`crate::grants`].
+    pub fn effects(&self) -> Vec<Effect> {
+        let items = self.kind.declared().items(self);
+        let effect = |(item, value): (Item, Option<String>)| Effect {
+            item,
+            step: self.id.to_string(),
+            value: value.map(Redacted::new),
+        };
+        items.into_iter().map(effect).collect()
+    }
+
     pub fn purpose(&self) -> Purpose {
         self.kind.declared().purpose()
     }
@@ -112,4 +110,9 @@ impl StepKind {
     pub(crate) fn file(&self) -> Option<&String> {
         if let Self::File(FileStep { path, .. }) | Self::Absent(Absent(path)) = self { Some(path) } else { None }
     }
+}
+
+/// Everything that these steps want on a node.
+pub fn items(steps: &[Step]) -> BTreeSet<Item> {
+    steps.iter().flat_map(Step::effects).map(|effect| effect.item).collect()
 }

@@ -1,18 +1,8 @@
 //! Reads the lines of files that give or end access: SSH keys, sudo rules, logins of web servers, and NFS exports.
 
+use super::formats::{Format, format_of};
 use super::{Access, Entry};
 use crate::FileStep;
-
-#[derive(Clone, Copy)]
-enum Format {
-    Sudo,
-    Keys,
-    /// A file that sshd may read for `AuthorizedKeysFile` or `TrustedUserCAKeys`.
-    PossibleKeys,
-    RevokedKeys,
-    Logins,
-    Exports,
-}
 
 /// The lines of such a file, each with its meaning. Other files have none.
 pub(crate) fn lines_of(file: &FileStep) -> Vec<(String, Option<Entry>)> {
@@ -25,11 +15,6 @@ pub(crate) fn lines_of(file: &FileStep) -> Vec<(String, Option<Entry>)> {
         }
     }
     lines.iter().map(|line| (line.clone(), entry_of(format, &file.path, line))).collect()
-}
-
-/// Whether the only purpose of this file is to give access.
-pub(crate) fn lists_rights(path: &str) -> bool {
-    matches!(format_of(path), Some(Format::Sudo | Format::Keys | Format::Logins | Format::Exports))
 }
 
 /// Whether a program would fail without the file, even if it is empty.
@@ -47,21 +32,6 @@ pub(crate) fn add_line(file: &mut FileStep, line: &str) {
     }
     file.content.extend(line.bytes());
     file.content.push(b'\n');
-}
-
-fn format_of(path: &str) -> Option<Format> {
-    let is_of_sshd = path.starts_with("/etc/ssh/") && !path.contains("known_hosts") && !path.contains("ssh_host_");
-    if path.starts_with("/etc/sudoers") {
-        Some(Format::Sudo)
-    } else if path.contains("authorized_keys") {
-        Some(Format::Keys)
-    } else if is_of_sshd {
-        Some(if path.contains("revoked") { Format::RevokedKeys } else { Format::PossibleKeys })
-    } else if path.ends_with("htpasswd") {
-        Some(Format::Logins)
-    } else {
-        path.starts_with("/etc/exports").then_some(Format::Exports)
-    }
 }
 
 fn entry_of(format: Format, path: &str, line: &str) -> Option<Entry> {

@@ -1,84 +1,14 @@
 //! Says which access the steps of a document give or end. Grants, revocations and reverts all start from [`of`].
-//!
-//! Nodes store these types, so later versions must be able to read them.
 
+mod entry;
 mod files;
+mod formats;
 pub(crate) mod grants;
 
-use serde::{Deserialize, Serialize};
-
-pub(crate) use self::files::{add_line, is_required, lines_of, lists_rights};
+pub(crate) use self::entry::{Access, Entry};
+pub(crate) use self::files::{add_line, is_required, lines_of};
+pub(crate) use self::formats::lists_rights;
 use crate::step::Step;
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    /// `None` if a line of a file does not name a single user.
-    pub(crate) user: Option<String>,
-    pub(crate) access: Access,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Access {
-    Key(String),
-    Sudo(String),
-    Membership(String),
-    PrimaryGroup(String),
-    /// The hash of the step that sets the password.
-    Password(String),
-    KeyInFile {
-        path: String,
-        line: String,
-    },
-    SudoInFile {
-        path: String,
-        line: String,
-    },
-    /// A line of an htpasswd file.
-    Login {
-        path: String,
-        line: String,
-    },
-    Export {
-        path: String,
-        line: String,
-    },
-    /// The step adds this line to the revoked keys of sshd.
-    RevokedKey {
-        path: String,
-        line: String,
-    },
-    /// The step locks the password.
-    Lock,
-    /// The step lets the account expire on this day.
-    Expiry(i64),
-    /// The step gives the account this shell, which refuses log-ins.
-    Shell(String),
-    /// An account that expires when it leaves the document.
-    Account,
-}
-
-impl Entry {
-    /// Whether it gives access, as opposed to ending it.
-    pub(crate) fn is_right(&self) -> bool {
-        !matches!(self.access, Access::RevokedKey { .. } | Access::Lock | Access::Expiry(_) | Access::Shell(_))
-    }
-
-    pub(crate) fn of(user: &str, access: Access) -> Self {
-        Self { user: Some(user.to_owned()), access }
-    }
-
-    pub(crate) fn path(&self) -> Option<&str> {
-        match &self.access {
-            Access::KeyInFile { path, .. }
-            | Access::SudoInFile { path, .. }
-            | Access::Login { path, .. }
-            | Access::Export { path, .. }
-            | Access::RevokedKey { path, .. } => Some(path),
-            _ => None,
-        }
-    }
-}
 
 pub(crate) fn of(steps: &[Step]) -> impl Iterator<Item = Entry> {
     steps.iter().flat_map(|step| step.kind.declared().access())

@@ -2,9 +2,8 @@
 
 use std::io::Read as _;
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
 use muster_doc::{Node, Style, Tree, codes};
 
 use crate::draft::Draft;

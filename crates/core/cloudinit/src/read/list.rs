@@ -6,8 +6,8 @@ use std::time::Duration;
 use muster_doc::{Key, Tree, codes, suggest};
 use muster_types::StepsVersion;
 
-use super::commands::{timeout, undo};
 use super::plain_path;
+use super::script_keys::{timeout, undo};
 use crate::StepKind;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};

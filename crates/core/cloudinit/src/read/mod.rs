@@ -9,6 +9,7 @@ mod host_keys;
 pub(crate) mod list;
 mod packages;
 mod passwords;
+mod script_keys;
 mod system;
 mod users;
 
@@ -16,8 +17,8 @@ use std::path::Path;
 
 use muster_doc::Tree;
 
-pub(crate) use commands::shell;
 pub use files::plain_path;
+pub(crate) use script_keys::shell;
 
 use crate::draft::Draft;
 use crate::fields::Fields;

@@ -2,10 +2,9 @@
 
 use muster_doc::{Node, Tree, codes};
 
-use super::commands::shell;
+use super::script_keys::shell;
 use crate::draft::Draft;
-use crate::fields::is_field;
-use crate::fields::{Fields, plain_truth, present};
+use crate::fields::{Fields, is_field, plain_truth, present};
 use crate::{EtcHosts, FinalMessage, Hostname, Mount, PowerMode, PowerState, StepKind, Timezone};
 
 pub(super) const POWER_STATE_KEYS: &[&str] = &["mode", "delay", "message", "timeout", "condition"];

@@ -1,8 +1,7 @@
 //! Compares a new document with the steps that are already done on this node.
 
-use muster_cloudinit::items;
 use muster_cloudinit::scripted::{has_two_ids, is_generated};
-use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
+use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align, items};
 use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;

@@ -8,9 +8,8 @@ use muster_types::NodeName;
 
 use super::journal::Journal;
 use super::removal::{Handover, List, Transition};
-use super::steps::Machine;
-use super::steps::scripted;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
+use super::steps::{Machine, scripted};
 
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
 pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, String> {

@@ -355,6 +355,7 @@ impl Worker {
             memo,
             interrupted,
             left_over,
+            is_approved: &|item| List::read(&self.shared.folder).is_ok_and(|list| list.is_approved(item)),
             running: &mut running,
             note: &mut note,
         };

@@ -11,8 +11,7 @@ use muster_store::NodeRecord;
 use muster_types::{GroupName, NodeName, Phase};
 
 use crate::EngineError;
-use crate::agents::link::LinkError;
-use crate::agents::link::{Agents, Replies};
+use crate::agents::link::{Agents, LinkError, Replies};
 use crate::compile::{DesiredNode, Member, Members, NodeValues, RenderFault, Rendered};
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;

@@ -11,8 +11,7 @@ use muster_types::{GroupName, MachineId, NodeName, Phase};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::compile::OtherAddresses;
-use crate::compile::{DesiredNode, Member, Members, NodeValues};
+use crate::compile::{DesiredNode, Member, Members, NodeValues, OtherAddresses};
 use crate::members::versions::{Follower, MemberVersions};
 
 /// Whether the address of a node is known to the others.

@@ -6,8 +6,7 @@ use muster_cloudinit::{Effect, Item};
 use super::Stage;
 use super::list::{Entry, List, Transition};
 use crate::apply::steps::StepError;
-use crate::apply::steps::undo::{self, Restored, SharedFiles};
-use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
+use crate::apply::steps::undo::{self, Assessment, Ledger, Restored, SharedFiles, Undoer};
 
 const BY_LEDGER: &str = "it is undone or listed with the remaining records of the ledger";
 

@@ -5,9 +5,8 @@ use std::io;
 use std::path::Path;
 
 use muster_api::{Kept, Origins};
-use muster_cloudinit::Purpose;
 use muster_cloudinit::scripted::is_generated;
-use muster_cloudinit::{Class, CloudConfig, Effect, Item, Step, StepKind, items};
+use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_api::{Kept, Origins, Removal};
-use muster_cloudinit::Watcher;
 use muster_cloudinit::scripted::{only_reloads, only_starts_software};
-use muster_cloudinit::{Effect, Item, Reaction, Step};
+use muster_cloudinit::{Effect, Item, Reaction, Step, Watcher};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -15,8 +14,7 @@ use super::list::{Entry, List, Transition};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::kinds::{reload, unit};
 use crate::apply::steps::undo::{Ledger, Undoer};
-use crate::apply::steps::{Machine, StepError};
-use crate::apply::steps::{digest_of, holds};
+use crate::apply::steps::{Machine, StepError, digest_of, holds};
 use crate::apply::subprocess;
 
 /// A reload may wait for a service that has left.

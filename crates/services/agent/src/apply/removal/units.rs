@@ -6,11 +6,9 @@ use muster_cloudinit::StepKind;
 use super::List;
 use crate::apply::step_runner::{Stop, Worker};
 use crate::apply::steps::kinds::unit;
-use crate::apply::steps::services;
 use crate::apply::steps::systemd::{self, Status};
-use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::undo::systemctl;
-use crate::apply::steps::{Machine, StepError};
+use crate::apply::steps::undo::{Ledger, systemctl};
+use crate::apply::steps::{Machine, StepError, services};
 
 impl Worker {
     pub(in crate::apply) fn prepare_units(&self) -> Result<(), Stop> {

@@ -4,8 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use muster_cloudinit::Barred;
-use muster_cloudinit::Step;
+use muster_cloudinit::{Barred, Item, Step};
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
 use muster_types::host_facts::HostFacts as _;
@@ -115,6 +114,8 @@ pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) interrupted: bool,
     /// Whether an earlier agent stopped during this same step; programs that it started may still be running.
     pub(in crate::apply) left_over: bool,
+    /// Whether the plan allows the step to remove this item.
+    pub(in crate::apply) is_approved: &'a (dyn Fn(&Item) -> bool + Sync),
     /// Records which process executes the step.
     pub(in crate::apply) running: &'a mut (dyn FnMut((u32, u64)) -> io::Result<()> + Send),
     /// Records how far the step is, for use after a crash.

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use muster_cloudinit::{FileStep, Followed, Owner};
 use nix::fcntl::OFlag;
-use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, TMPFS_MAGIC, statfs};
 use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
@@ -130,21 +129,6 @@ pub(super) fn holds(machine: &Machine, file: &FileStep) -> Result<bool, StepErro
     }
     let whole = file.followed == Followed::No;
     Ok(Access::of(machine, file)?.holds(machine, &spot, &found) && has_content(&spot, &file.content, whole)?)
-}
-
-/// Whether a file belongs to the kernel, is a mount point, or is on a memory file system, and is therefore lost at reboot.
-/// That also holds for files which systems write or delete at boot, and for one that a power failure has left empty.
-pub(super) fn is_made_at_boot(machine: &Machine, path: &str) -> bool {
-    const RENEWED: [&str; 6] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/run", "/tmp", "/var/tmp"];
-    let is_renewed = RENEWED.iter().any(|renewed| Path::new(path).starts_with(renewed));
-    let path = resolve(machine, path).unwrap_or_else(|_| machine.inside(path));
-    if is_renewed || fs_err::metadata(&path).is_ok_and(|found| found.len() == 0) {
-        return true;
-    }
-    let folder = path.ancestors().skip(1).find(|folder| folder.is_dir());
-    let kind = folder.and_then(|folder| statfs(folder).ok()).map(|found| found.filesystem_type());
-    let passing = [TMPFS_MAGIC, PROC_SUPER_MAGIC, SYSFS_MAGIC];
-    kind.is_some_and(|kind| passing.contains(&kind)) || super::kinds::mount::is_mount_point(&path)
 }
 
 /// Follows symbolic links at the end of a path, as opening it would. Absolute links of the node stay inside its root.

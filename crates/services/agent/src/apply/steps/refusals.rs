@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use muster_cloudinit::Execution;
-use muster_cloudinit::{Step, StepKind};
+use muster_cloudinit::{Execution, Step, StepKind};
 
 use crate::apply::steps::StepError;
 

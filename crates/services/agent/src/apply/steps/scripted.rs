@@ -1,8 +1,7 @@
 //! Takes over the units and the software that an agent before 0.5 has set up with scripts. It only writes records, so
 //! nothing restarts, and that agent could still continue.
 
-use muster_cloudinit::CloudConfig;
-use muster_cloudinit::StepKind;
+use muster_cloudinit::{CloudConfig, StepKind};
 
 use super::kinds::software::{self, Installer};
 use super::kinds::unit;

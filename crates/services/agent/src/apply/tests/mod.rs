@@ -25,8 +25,6 @@ use tokio::sync::mpsc;
 use super::{Applier, ApplierConfig};
 use crate::resources::memory_kills::MemoryKills;
 
-pub(super) use contract::Sample;
-
 /// Time limit for everything in these tests.
 const LIMIT: Duration = Duration::from_mins(2);
 

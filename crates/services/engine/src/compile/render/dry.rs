@@ -11,10 +11,9 @@ use muster_doc::{Diagnostic, codes, emit};
 use muster_provider::{ImageContent, SetupScript};
 use muster_types::{GroupName, NodeName};
 
-use crate::compile::OtherAddresses;
 use crate::compile::context::{ClusterView, noting};
 use crate::compile::render::NodeConfig;
-use crate::compile::{Compiled, HookKind, Member, Members, NodeValues, RenderFault};
+use crate::compile::{Compiled, HookKind, Member, Members, NodeValues, OtherAddresses, RenderFault};
 
 /// Documentation addresses (RFC 5737) as placeholders for unknown ones.
 const TRIAL_ADDRESS: [u8; 3] = [192, 0, 2];

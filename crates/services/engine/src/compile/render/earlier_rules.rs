@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use muster_doc::Tree;
 use muster_doc::template::Value;
-use muster_types::NodeName;
-use muster_types::StepsVersion;
+use muster_types::{NodeName, StepsVersion};
 
 use crate::compile::context::{ClusterView, Scope, noting};
 use crate::compile::group::Part;

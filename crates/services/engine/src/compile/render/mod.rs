@@ -24,8 +24,7 @@ use muster_doc::template::{Prepared, Value};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
 use muster_recipe::System;
 use muster_spec::{HealthSpec, MysqlDatabase, OutsideSpec, read_health};
-use muster_types::NodeName;
-use muster_types::StepsVersion;
+use muster_types::{NodeName, StepsVersion};
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};

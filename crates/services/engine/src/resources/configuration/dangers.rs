@@ -6,8 +6,7 @@ use muster_cloudinit::scripted::only_starts_software;
 use muster_cloudinit::{Absent, Class, Item, Reaction, Step, StepKind, parse_document};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
 use muster_store::NodeRecord;
-use muster_types::ResourceKind;
-use muster_types::{NodeName, fold};
+use muster_types::{NodeName, ResourceKind, fold};
 
 use crate::EngineConfig;
 use crate::inspect::observe::Observation;

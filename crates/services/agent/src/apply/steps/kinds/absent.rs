@@ -4,13 +4,11 @@ use async_trait::async_trait;
 use muster_cloudinit::Absent;
 
 use crate::apply::journal::StepDetails;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::undo::{COPIES, is_present};
-use crate::apply::steps::{Applied, Context, Machine, StepError};
 #[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
+use crate::apply::steps::undo::{COPIES, Ledger, is_present};
+use crate::apply::steps::{Applied, Context, Machine, StepError};
 
 #[async_trait]
 impl Applies for Absent {

@@ -4,10 +4,10 @@ use async_trait::async_trait;
 use muster_cloudinit::Command;
 
 use crate::apply::journal::StepDetails;
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::{Applied, Context, Machine, StepError};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for Command {

@@ -5,11 +5,10 @@ use muster_cloudinit::kinds::example::Sysctl;
 
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::{Access, resolve};
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 #[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
+use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
 #[async_trait]
 impl Applies for Sysctl {

@@ -8,6 +8,8 @@ mod example;
 pub(in crate::apply) mod file;
 pub(in crate::apply) mod mount;
 pub(in crate::apply) mod reload;
+#[cfg(test)]
+mod sample;
 pub(in crate::apply) mod software;
 pub(in crate::apply) mod system;
 pub(in crate::apply) mod unit;
@@ -21,7 +23,7 @@ use muster_cloudinit::kinds as declared;
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::{Applied, Context, Machine, StepError};
 #[cfg(test)]
-use crate::apply::tests::Sample;
+pub(in crate::apply) use sample::Sample;
 
 /// What a step would change. An error means that this is unknown.
 pub(in crate::apply) type Observation = Result<Vec<Difference>, StepError>;

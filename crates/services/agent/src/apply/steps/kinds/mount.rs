@@ -8,14 +8,12 @@ use crate::apply::journal::StepDetails;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::files::{self, Access, Ids, make_folders, resolve};
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
 use crate::apply::steps::undo::fstab::{self, FSTAB, device_path, escape, is_swap};
 use crate::apply::steps::undo::{Edit, Ledger};
 use crate::apply::subprocess;
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for Mount {

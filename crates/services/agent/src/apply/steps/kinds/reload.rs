@@ -8,13 +8,12 @@ use muster_cloudinit::Reload;
 
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::{self, SHELL};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::{Applied, Context, Machine, StepError};
-use crate::apply::steps::{services, systemd};
+use crate::apply::steps::{Applied, Context, Machine, StepError, services, systemd};
 use crate::apply::subprocess::{self, Output};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 /// The name with which the shell starts its error messages.
 const SCRIPT: &str = "reload";

@@ -98,6 +98,7 @@ impl Node {
             memo,
             interrupted,
             left_over: interrupted,
+            is_approved: &|_| true,
             running: &mut running,
             note: &mut note,
         };
@@ -339,6 +340,7 @@ async fn an_addition_that_a_crash_cut_is_made_whole_once() {
                 memo: StepDetails::default(),
                 interrupted: false,
                 left_over: false,
+                is_approved: &|_| true,
                 running: &mut |_| Ok(()),
                 note: &mut note,
             };

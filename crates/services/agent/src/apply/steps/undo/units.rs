@@ -6,9 +6,8 @@ use muster_cloudinit::defined_unit;
 
 use super::Ledger;
 use super::change::Change;
-use crate::apply::steps::StepError;
-use crate::apply::steps::services;
 use crate::apply::steps::systemd::Status;
+use crate::apply::steps::{StepError, services};
 
 impl Ledger<'_> {
     /// Decides only once, so a unit of the host stays the host's if it is down during a later run. One that was enabled

@@ -12,7 +12,7 @@ use muster_types::Redacted;
 
 use self::tree::Tree;
 use super::{Agent, Node, last, request};
-use crate::apply::steps::kinds::samples;
+use crate::apply::steps::kinds::{Sample, samples};
 
 const EMPTY: &str = "muster: {prune: true}";
 const SETUP: &str = r#"mkdir -p bin root srv var/lib/muster-host var/backups; echo {} > var/lib/muster-host/claim.json
@@ -20,25 +20,6 @@ echo "root:x:$(id -u):$(id -g)::/root:/bin/sh" > etc/passwd; echo "root:x:$(id -
 echo 'root:*:19000:0:99999:7:::' > etc/shadow
 real() { for name; do ln -s "$(command -v "$name")" bin; done; }
 stand_in() { install "$STAND_INS/$1.sh" "bin/$1"; }"#;
-
-/// What the contract needs to know about a kind. Shell commands run in the node's root.
-pub(in crate::apply) struct Sample {
-    /// A document and its edit, as the entries of a YAML mapping. Keys of `muster` come last, without that key. A shell
-    /// expands a text that has `$(`.
-    pub(in crate::apply) documents: [&'static str; 2],
-    /// Creates what the step needs.
-    pub(in crate::apply) setup: &'static str,
-    /// Gives the host its own version of the thing.
-    pub(in crate::apply) existing: &'static str,
-    /// Changes the result of the second document. Empty if the step runs once, whatever becomes of its result.
-    pub(in crate::apply) by_hand: &'static str,
-    /// Prints the result.
-    pub(in crate::apply) probe: &'static str,
-    /// The words that it prints after each document.
-    pub(in crate::apply) shows: [&'static str; 2],
-    /// What may be listed as kept after the removal. All else must be as before.
-    pub(in crate::apply) kept: &'static [&'static str],
-}
 
 struct Host<'a> {
     name: String,

@@ -3,20 +3,22 @@
 pub(in crate::apply) mod append;
 pub(in crate::apply) mod found;
 
+use std::path::Path;
+
 use async_trait::async_trait;
 use muster_cloudinit::FileStep;
 use nix::errno::Errno;
+use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, TMPFS_MAGIC, statfs};
 use nix::unistd::{AccessFlags, access};
 
 use crate::apply::journal::StepDetails;
-use crate::apply::steps::files::Access;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::files::{Access, resolve};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for FileStep {
@@ -79,4 +81,19 @@ fn warn_of_unread_settings(machine: &Machine, file: &FileStep) {
     {
         machine.warn(format!("sshd does not read {}: add `Include sshd_config.d/*.conf` to its settings", file.path));
     }
+}
+
+/// Whether a file belongs to the kernel, is a mount point, or is on a memory file system, and is therefore lost at reboot.
+/// That also holds for files which systems write or delete at boot, and for one that a power failure has left empty.
+pub(in crate::apply) fn is_made_at_boot(machine: &Machine, path: &str) -> bool {
+    const RENEWED: [&str; 6] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/run", "/tmp", "/var/tmp"];
+    let is_renewed = RENEWED.iter().any(|renewed| Path::new(path).starts_with(renewed));
+    let path = resolve(machine, path).unwrap_or_else(|_| machine.inside(path));
+    if is_renewed || fs_err::metadata(&path).is_ok_and(|found| found.len() == 0) {
+        return true;
+    }
+    let folder = path.ancestors().skip(1).find(|folder| folder.is_dir());
+    let kind = folder.and_then(|folder| statfs(folder).ok()).map(|found| found.filesystem_type());
+    let passing = [TMPFS_MAGIC, PROC_SUPER_MAGIC, SYSFS_MAGIC];
+    kind.is_some_and(|kind| passing.contains(&kind)) || super::mount::is_mount_point(&path)
 }

@@ -4,8 +4,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Component;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 
 use async_trait::async_trait;
@@ -18,15 +17,13 @@ use super::installed::{Content, Entries, Entry, Installed, Name, Stage, copy, mo
 use super::{blocking, download, take_over};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::{Ids, make_folders};
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::labels;
-use crate::apply::steps::safe_path::Folder;
-use crate::apply::steps::safe_path::SafePath;
-use crate::apply::steps::undo::{Ledger, digest};
-use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-use crate::apply::subprocess;
 #[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::safe_path::{Folder, SafePath};
+use crate::apply::steps::undo::{Ledger, digest};
+use crate::apply::steps::{Applied, Context, Machine, StepError, files, labels};
+use crate::apply::subprocess;
 
 /// The agent's folder with the archives that were used last, so that a repair or revert needs no server.
 const DOWNLOADS: &str = "downloads";

@@ -12,10 +12,9 @@ use std::path::Path;
 use muster_cloudinit::scripted::Setup;
 use muster_cloudinit::{Step, StepHash, StepKind};
 
-use crate::apply::shell;
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Context, Machine, StepError, files};
-use crate::apply::subprocess;
+use crate::apply::{shell, subprocess};
 
 /// Who has run a generated script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

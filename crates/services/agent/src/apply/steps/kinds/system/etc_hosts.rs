@@ -6,13 +6,11 @@ use muster_cloudinit::EtcHosts;
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::blocks::{Block, with_block};
 use crate::apply::steps::files::{Access, resolve};
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
 use crate::apply::steps::undo::{Edit, Ledger};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for EtcHosts {

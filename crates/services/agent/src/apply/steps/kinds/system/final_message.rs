@@ -1,15 +1,14 @@
 //! Logs the message at the end of a document.
 
 use async_trait::async_trait;
-use muster_cloudinit::FinalMessage;
-use muster_cloudinit::expand_message;
+use muster_cloudinit::{FinalMessage, expand_message};
 use muster_types::Timestamp;
 
 use crate::apply::journal::StepDetails;
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::{Applied, Context, Machine, StepError};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for FinalMessage {

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Applied, Context, Machine};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::subprocess;
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 /// A scheduled reboot or shutdown. It is stored on disk, so that it also happens if the agent restarts. A reboot before its
 /// time cancels it, as with a scheduled `shutdown`.

@@ -9,13 +9,12 @@ use muster_cloudinit::Timezone;
 use super::read;
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::{Access, Ids, make_folders, resolve};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::software::packages;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 const ZONES: &str = "/usr/share/zoneinfo";
 

@@ -17,13 +17,12 @@ use record::{Record, inputs};
 use super::reload::run_script;
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::systemd::{self, Status};
-use crate::apply::steps::{Applied, Context, Machine, StepError};
-use crate::apply::steps::{services, undo};
+use crate::apply::steps::{Applied, Context, Machine, StepError, services, undo};
 use crate::apply::subprocess;
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 /// Prints what the unit `$0` has logged since the time `$1`.
 const JOURNAL: &str = r#"echo "$0 does not start:"; journalctl --sync

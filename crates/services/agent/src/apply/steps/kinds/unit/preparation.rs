@@ -6,8 +6,7 @@ use muster_cloudinit::{Unit, UnitState};
 use super::record::{Record, inputs};
 use crate::apply::steps::files::Access;
 use crate::apply::steps::systemd::{self, Status};
-use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::undo::{systemctl, undo_folder};
+use crate::apply::steps::undo::{Ledger, systemctl, undo_folder};
 use crate::apply::steps::{Machine, StepError, files};
 
 pub(in crate::apply) fn prepare(machine: &Machine, unit: &Unit) -> Result<(), StepError> {

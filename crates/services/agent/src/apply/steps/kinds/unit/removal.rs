@@ -10,8 +10,7 @@ use super::preparation::{is_held, release};
 use super::record::Record;
 use crate::apply::steps::files::Access;
 use crate::apply::steps::systemd::{self, Status};
-use crate::apply::steps::undo::systemctl;
-use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
+use crate::apply::steps::undo::{Assessment, Ledger, Undoer, systemctl};
 use crate::apply::steps::{Machine, StepError, files};
 
 /// While a reload runs for a removal, this drop-in keeps it from starting a unit that is leaving.

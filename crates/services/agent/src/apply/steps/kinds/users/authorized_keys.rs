@@ -10,15 +10,12 @@ use muster_cloudinit::AuthorizedKeys;
 use super::home::{KEYS_FILE, UserHome};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::blocks::{Block, with_block};
-use crate::apply::steps::files::Ids;
-use crate::apply::steps::files::{read, write};
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::files::{Ids, read, write};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
 use crate::apply::steps::undo::{FileUser, Ledger, has_entries};
 use crate::apply::steps::{Applied, Context, Machine, StepError};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for AuthorizedKeys {

@@ -5,14 +5,12 @@ use muster_cloudinit::Group;
 
 use super::{account_tool, is_missing, succeed};
 use crate::apply::journal::StepDetails;
-use crate::apply::steps::accounts::Accounts;
-use crate::apply::steps::accounts::lock;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+use crate::apply::steps::accounts::{Accounts, lock};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::undo::{Account, Ledger};
 use crate::apply::steps::{Applied, Context, Machine, StepError};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 #[async_trait]
 impl Applies for Group {

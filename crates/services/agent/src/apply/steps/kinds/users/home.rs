@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use muster_cloudinit::User;
 
 use crate::apply::steps::blocks::with_block;
-use crate::apply::steps::files::read;
-use crate::apply::steps::files::{Access, Ids, make_folders};
+use crate::apply::steps::files::{Access, Ids, make_folders, read};
 use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
 use crate::apply::steps::undo::{Edit, FileUser, Ledger};
 use crate::apply::steps::{Machine, StepError, files};

@@ -15,8 +15,7 @@ use muster_cloudinit::{Grant, GrantKind, User};
 
 use crate::apply::steps::accounts::Accounts;
 use crate::apply::steps::directory::unavailable_directory;
-use crate::apply::steps::kinds::Observation;
-use crate::apply::steps::kinds::unless;
+use crate::apply::steps::kinds::{Observation, unless};
 use crate::apply::steps::undo::{Account, Ledger};
 use crate::apply::steps::{Context, Machine, StepError};
 use crate::apply::subprocess;

@@ -14,19 +14,14 @@ use super::home::UserHome;
 use super::{account_tool, authorized_keys, is_missing, people, succeed};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::account_files::Table;
-use crate::apply::steps::accounts::Accounts;
-use crate::apply::steps::accounts::{PASSWD_GECOS, SHADOW_EXPIRES, SHADOW_INACTIVE, lock};
-use crate::apply::steps::files::{Access, Ids};
-use crate::apply::steps::files::{read, write};
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::undo::reclaim_ids;
-use crate::apply::steps::undo::{Account, Edit, Ledger};
+use crate::apply::steps::accounts::{Accounts, PASSWD_GECOS, SHADOW_EXPIRES, SHADOW_INACTIVE, lock};
+use crate::apply::steps::files::{Access, Ids, read, write};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
+use crate::apply::steps::undo::{Account, Edit, Ledger, reclaim_ids};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 use crate::apply::subprocess;
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 const SUDO_MODE: u32 = 0o440;
 

@@ -6,43 +6,20 @@ mod earlier;
 mod files;
 mod settings;
 mod system;
+mod undoer;
 
-use std::path::Path;
-
-use muster_cloudinit::{AccountField, Effect, Item, Package, Packages, Step};
+use muster_cloudinit::{AccountField, Effect, Item, Package, Packages};
 
 pub(in crate::apply) use earlier::record_earlier_steps;
+pub(in crate::apply) use undoer::{Assessment, Undoer};
 
 use super::change::Account;
 use super::ledger::Ledger;
 use crate::apply::steps::StepError;
-use crate::apply::steps::context::Machine;
 use crate::apply::steps::kinds::software::{installed, packages};
 use crate::apply::steps::kinds::{reload, unit};
 
 const NO_RECORD: &str = "there is no record of what was there before";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::apply) enum Assessment {
-    /// Nothing of the cluster is left of it.
-    Gone,
-    /// Says what undoing it does.
-    Undo(&'static str),
-    /// It is on a shared file system, and is undone when no node wants it any more.
-    Shared,
-    /// It is undone only if the user names it. Has the reason.
-    OnRequest(&'static str),
-    /// Muster cannot undo it. Has the reason.
-    Stays(&'static str),
-}
-
-pub(in crate::apply) struct Undoer<'a> {
-    pub(in crate::apply) machine: &'a Machine,
-    /// The private folder for scripts, and for copies of removed files.
-    pub(in crate::apply) folder: &'a Path,
-    /// The steps of the document that the items have left.
-    pub(in crate::apply) wanted: &'a [Step],
-}
 
 impl Undoer<'_> {
     fn ledger(&self) -> Ledger<'_> {

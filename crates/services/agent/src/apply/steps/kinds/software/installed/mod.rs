@@ -15,11 +15,10 @@ use muster_cloudinit::{Item, Step};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::files::Ids;
-use crate::apply::steps::is_guarded_folder;
 use crate::apply::steps::kinds::Observation;
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::{Ledger, digest};
-use crate::apply::steps::{Machine, StepError, files};
+use crate::apply::steps::{Machine, StepError, files, is_guarded_folder};
 
 pub(super) use content::{Content, Name, sha256_of};
 

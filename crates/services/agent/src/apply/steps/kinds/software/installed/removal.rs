@@ -8,8 +8,7 @@ use tokio::task::yield_now;
 use super::{Content, Entry, Installed, Name, Stage, is_empty, move_into_place};
 use crate::apply::steps::kinds::software::pip;
 use crate::apply::steps::safe_path::{Folder, SafePath};
-use crate::apply::steps::undo::undo_folder;
-use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
+use crate::apply::steps::undo::{Assessment, Ledger, Undoer, undo_folder};
 use crate::apply::steps::{StepError, files};
 
 pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item, folder: &str) -> Result<Assessment, StepError> {

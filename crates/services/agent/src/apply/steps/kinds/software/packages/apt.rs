@@ -1,13 +1,13 @@
 //! Checks packages in dpkg's status file, and installs them with apt.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
 use muster_cloudinit::{Package, Packages};
 use tokio::time::Instant;
 
+use super::database::STATUS;
 use super::{LOCK_WAIT, run_unlocked, wait_for_locks};
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;
@@ -15,7 +15,6 @@ use crate::apply::steps::context::{Context, Machine};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::subprocess;
 
-pub(super) const STATUS: &str = "/var/lib/dpkg/status";
 const UPDATES: &str = "/var/lib/dpkg/updates";
 /// apt can wait only for the first two, and only in newer versions.
 const LOCKS: [&str; 4] =

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use md5::{Digest as _, Md5};
 
-use super::{apt, dnf, uses_rpm};
+use super::database::{STATUS, query_rpm, uses_rpm};
 use crate::apply::steps::undo::digest;
 use crate::apply::steps::{Machine, files};
 
@@ -18,11 +18,11 @@ pub(in crate::apply) fn is_shipped(machine: &Machine, path: &Path, content: &[u8
         return false;
     }
     if uses_rpm(machine) {
-        let listed = dnf::query(machine, &["--file", "--queryformat=[%{FILENAMES} %{FILEDIGESTS}\n]", "--", &path]);
+        let listed = query_rpm(machine, &["--file", "--queryformat=[%{FILENAMES} %{FILEDIGESTS}\n]", "--", &path]);
         return listed.is_some_and(|listed| listed.contains(&format!("{path} {}\n", digest(content))));
     }
     let line = format!("\n {path} {}\n", hex::encode(Md5::digest(content)));
-    fs_err::read(machine.inside(apt::STATUS)).is_ok_and(|status| String::from_utf8_lossy(&status).contains(&line))
+    fs_err::read(machine.inside(STATUS)).is_ok_and(|status| String::from_utf8_lossy(&status).contains(&line))
 }
 
 /// The package's current version of a configuration file, if that lies beside it.

@@ -51,8 +51,3 @@ pub(super) async fn run(context: &mut Context<'_>, what: &str, arguments: &[&str
         code => Err(StepError::Exit { program: format!("{name} {}", arguments[0]), code }),
     }
 }
-
-/// `None` if rpm finds nothing.
-pub(super) fn query(machine: &Machine, arguments: &[&str]) -> Option<String> {
-    subprocess::output_of(subprocess::command(&machine.find("rpm")?, &[&["--query"], arguments].concat())).ok()
-}

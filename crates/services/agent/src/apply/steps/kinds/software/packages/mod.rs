@@ -2,6 +2,7 @@
 
 pub(super) mod apt;
 pub(in crate::apply) mod configuration;
+mod database;
 mod dnf;
 
 use std::io;
@@ -10,12 +11,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub(in crate::apply) use database::uses_rpm;
+use database::{STATUS, query_rpm};
 use muster_api::{Difference, Notice};
 use muster_cloudinit::kinds::software::simulation;
-use muster_cloudinit::{Item, UpdateIndex, Upgrade};
-use muster_cloudinit::{Package, Packages};
+use muster_cloudinit::{Item, Package, Packages, UpdateIndex, Upgrade};
 use muster_stdx::Backoff;
-use muster_types::host_facts::{HostFacts as _, PackageManager};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::unistd::{AccessFlags, access};
 use tokio::time::Instant;
@@ -24,11 +25,10 @@ use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Applied, Context, Machine};
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::subprocess;
 #[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
+use crate::apply::subprocess;
 
 /// Other programs install packages, too, above all on new machines.
 const LOCK_WAIT: Duration = Duration::from_mins(10);
@@ -40,7 +40,7 @@ const APK_DATABASE: &str = "/lib/apk/db/installed";
 #[async_trait]
 impl Applies for Packages {
     fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
-        let database = if uses_rpm(machine) { "/var/lib/rpm" } else { apt::STATUS };
+        let database = if uses_rpm(machine) { "/var/lib/rpm" } else { STATUS };
         let mut differences = Vec::new();
         for package in missing(machine, self)? {
             let name = &package.name;
@@ -124,7 +124,7 @@ impl Applies for UpdateIndex {
 #[async_trait]
 impl Applies for Upgrade {
     fn observe(&self, _: &Machine, done: Option<&StepDetails>) -> Observation {
-        Ok(unless(done.is_some(), apt::STATUS, "all packages are upgraded"))
+        Ok(unless(done.is_some(), STATUS, "all packages are upgraded"))
     }
 
     fn forecast(&self, _: &Machine) -> Forecast {
@@ -157,15 +157,10 @@ impl Applies for Upgrade {
 
 fn version_of(machine: &Machine, name: &str) -> Result<Option<String>, StepError> {
     if uses_rpm(machine) {
-        Ok(dnf::query(machine, &["--queryformat=%{EVR}", "--", name]))
+        Ok(query_rpm(machine, &["--queryformat=%{EVR}", "--", name]))
     } else {
         apt::version_of(machine, name)
     }
-}
-
-pub(in crate::apply) fn uses_rpm(machine: &Machine) -> bool {
-    machine.facts().package_manager().is_some_and(|manager| manager != PackageManager::Apt)
-        && machine.find("rpm").is_some()
 }
 
 /// Names that other packages provide count as installed. Needs no package manager.

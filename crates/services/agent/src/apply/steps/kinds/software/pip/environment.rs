@@ -1,7 +1,6 @@
 //! Lists the packages of a virtual environment and their files, from the `RECORD` that pip writes for each.
 
-use std::path::Component;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

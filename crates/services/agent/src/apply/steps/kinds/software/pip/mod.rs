@@ -12,15 +12,13 @@ use muster_cloudinit::Pip;
 use super::installed::{Content, Installed, Name, Stage, sha256_of};
 use super::{blocking, take_over};
 use crate::apply::journal::StepDetails;
-use crate::apply::shell;
 use crate::apply::steps::files::resolve;
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-use crate::apply::subprocess;
-#[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::{shell, subprocess};
 
 const NEEDED: &str = include_str!("needed.py");
 const INSTALL: [&str; 7] =

@@ -4,22 +4,18 @@ pub(in crate::apply) mod sources;
 
 use async_trait::async_trait;
 use muster_api::Notice;
-use muster_cloudinit::Item;
 use muster_cloudinit::kinds::software::simulation::REMOVED;
-use muster_cloudinit::{Repository, SigningKey};
+use muster_cloudinit::{Item, Repository, SigningKey};
 use serde::{Deserialize, Serialize};
 
 use super::{download, packages, take_over};
 use crate::apply::journal::StepDetails;
-use crate::apply::removal::List;
 use crate::apply::steps::files::{Access, resolve};
-use crate::apply::steps::kinds::line_differences;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
+#[cfg(test)]
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
 use crate::apply::steps::undo::{Ledger, digest};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-#[cfg(test)]
-use crate::apply::tests::Sample;
 
 /// Later versions must be able to read it.
 #[derive(Default, Serialize, Deserialize)]
@@ -115,8 +111,7 @@ async fn refuse_unplanned_removals(
     let machine = context.machine.clone();
     let names = names.to_vec();
     let conflicts = super::blocking(move || Ok(packages::apt::removed_by(&machine, &names))).await?;
-    let list = List::read(&context.scratch.with_file_name("")).map_err(StepError::Journal)?;
-    if conflicts.iter().all(|name| list.is_approved(&Item::Package(name.clone()))) {
+    if conflicts.iter().all(|name| (context.is_approved)(&Item::Package(name.clone()))) {
         return Ok(());
     }
     let packages = conflicts.join(", ");

@@ -8,15 +8,13 @@ use muster_api::Difference;
 use muster_cloudinit::{Lock, Password, Secret};
 
 use crate::apply::journal::StepDetails;
-use crate::apply::steps::StepError;
 use crate::apply::steps::accounts::{Accounts, SHADOW_CHANGED, SHADOW_HASH, lock, today};
 use crate::apply::steps::context::Machine;
-use crate::apply::steps::kinds::unless;
-use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::{Applied, Context};
 #[cfg(test)]
-use crate::apply::tests::Sample;
+use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
+use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::{Applied, Context, StepError};
 
 #[async_trait]
 impl Applies for Password {

@@ -1,0 +1,29 @@
+//! Defines what the code for each item works with, and what it answers.
+
+use std::path::Path;
+
+use muster_cloudinit::Step;
+
+use crate::apply::steps::Machine;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::apply) enum Assessment {
+    /// Nothing of the cluster is left of it.
+    Gone,
+    /// Says what undoing it does.
+    Undo(&'static str),
+    /// It is on a shared file system, and is undone when no node wants it any more.
+    Shared,
+    /// It is undone only if the user names it. Has the reason.
+    OnRequest(&'static str),
+    /// Muster cannot undo it. Has the reason.
+    Stays(&'static str),
+}
+
+pub(in crate::apply) struct Undoer<'a> {
+    pub(in crate::apply) machine: &'a Machine,
+    /// The private folder for scripts, and for copies of removed files.
+    pub(in crate::apply) folder: &'a Path,
+    /// The steps of the document that the items have left.
+    pub(in crate::apply) wanted: &'a [Step],
+}
