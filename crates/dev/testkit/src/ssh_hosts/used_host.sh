@@ -152,8 +152,10 @@ console() {
     [ "$(cat "/proc/$first/comm")" = systemd ]
     mkdir -p "$cgroup/console"
     echo 0 >"$cgroup/console/cgroup.procs"
-    exec nsenter --target "$first" --all --root --wd \
-        env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin sh -c "$1"
+    # A shutdown stops all processes for a moment. As a parent, nsenter would stop too, for good, and so block the reboot.
+    # shellcheck disable=SC2016
+    exec nsenter --no-fork --target "$first" --all --root --wd \
+        env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin sh -c 'sh -c "$0"; exit' "$1"
 }
 
 shift 2
