@@ -1,5 +1,5 @@
 //! Converts between typed steps and the shell scripts with which agents before 0.5 install software and start units.
-//! Builders of images run the same scripts. No other module knows their paths.
+//! Builders of images run the same scripts.
 
 mod recognition;
 mod reloads;
