@@ -29,3 +29,14 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       - run: .ci/run
+
+  # The runner is a real Ubuntu, which other tests can only imitate.
+  ubuntu-host:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo install --locked --debug --path crates/muster
+      - run: sh .ci/runner-as-host.sh

@@ -9,7 +9,7 @@
 #   verify    succeeds if they are in force
 #   ports     admits the ports that sshd has now
 #   bridges   admits the networks of Docker as they come and go
-#   remove    opens the firewall, and returns sshd to its other settings
+#   remove    opens the firewall, and returns sshd to its other settings, but not for a restart of the unit
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
 wanted=/etc/muster/baseline
@@ -21,6 +21,8 @@ drop_in=/etc/ssh/sshd_config.d/00-muster-baseline.conf
 table='inet muster_baseline'
 timer=muster-baseline-undo
 warning=/run/muster/warnings/baseline
+# shellcheck source=/dev/null
+. $wanted/host.sh
 
 fail() {
     echo "$1" >&2
@@ -29,16 +31,8 @@ fail() {
 
 has_sshd() { command -v sshd >/dev/null; }
 
-sshd_settings() {
-    mkdir -p /run/sshd
-    sshd -T "$@"
-}
-
 ssh_ports() {
-    ports=$({
-        sshd_settings | sed -n 's/^port //p; s/^listenaddress .*://p'
-        ! systemctl is-active --quiet ssh.socket || systemctl show --value --property=Listen ssh.socket | sed 's/ .*//; s/.*://'
-    } 2>/dev/null | grep -x '[0-9][0-9]*' | sort -u | paste -sd ,)
+    ports=$(sshd_ports | paste -sd ,)
     echo "${ports:-22}"
 }
 
@@ -89,17 +83,16 @@ put_sshd_settings() { # FOLDER
     if [ -s "$1/drop-in.conf" ]; then install -D -m 644 "$1/drop-in.conf" $drop_in; else rm -f $drop_in; fi
 }
 
-# Sessions stay open. A reload would return before the new settings apply.
-restart_sshd() { # OPTION...
-    if ! has_sshd || [ "$(systemctl is-active ssh.service)" = inactive ]; then return; fi
-    systemctl reset-failed ssh.service
-    systemctl restart "$@" ssh.service
+# During a trial, SELinux has to allow the former ports too.
+label_ports() { # FOLDER...
+    # shellcheck disable=SC2046
+    selinux_require baseline $(for folder; do awk 'tolower($1) == "port" { print $2 }' "$folder/drop-in.conf" 2>/dev/null || true; done) || true
 }
 
 bring_into_force() { # FOLDER
     result=0
     # sshd may be waiting for the unit that runs this.
-    has_sshd_settings "$1" || { put_sshd_settings "$1" && restart_sshd --no-block; } || result=1
+    has_sshd_settings "$1" || { put_sshd_settings "$1" && sshd_apply restart --no-block; } || result=1
     load_rules "$1" || result=1
     return $result
 }
@@ -114,6 +107,7 @@ undo() {
     # The file may be that of the trial, or missing, while sshd has either's settings.
     echo >$drop_in 2>/dev/null || true
     bring_into_force $confirmed
+    label_ports $confirmed
 }
 
 # Fails if sshd ignores the setting for passwords, and warns of other ones that it ignores.
@@ -141,7 +135,16 @@ try_sshd() {
     adapt_limits "$settings" <$trial/sshd.conf >$trial/drop-in.conf
     put_sshd_settings $trial || return
     verify_sshd $trial || return
-    restart_sshd
+    label_ports $confirmed $trial
+    sshd_apply restart
+}
+
+# A socket without Ubuntu's generator keeps its own ports.
+warn_of_unused_ports() {
+    has_sshd && socket=$(sshd_socket) || return 0
+    awk 'tolower($1) == "port" { print $2 }' $trial/drop-in.conf | while read -r port; do
+        ss -Hlnt "sport = :$port" | grep -q . || echo "warning: sshd does not listen on port $port; set ListenStream of $socket"
+    done
 }
 
 try() {
@@ -160,6 +163,7 @@ try() {
         fail "the settings are undone: $(echo "$errors" | tr -d '\r' | head -n 1)"
     fi
     $wanted/time warn
+    warn_of_unused_ports
     ! grep -qx 'PasswordAuthentication no' $trial/sshd.conf || cat /etc/ssh/sshd_config /etc/ssh/sshd_config.d/*.conf 2>/dev/null | awk '
         tolower($1) == "match" { block = $0 }
         block && tolower($0) ~ /^[ \t]*(password|kbdinteractive)authentication[ \t=]+yes/ && !seen[block]++ {
@@ -176,6 +180,7 @@ confirm() {
             mv $confirmed/$name.new $confirmed/$name
         done
         end_trial
+        label_ports $confirmed
     fi
     check || fail "they were undone before the confirmation arrived"
 }
@@ -213,9 +218,11 @@ case ${1:-} in
     restore) bring_into_force $current ;;
     verify) verify $current ;;
     remove)
+        if [ "$(systemctl is-active muster-baseline)" = deactivating ] && ! unit_is_ending muster-baseline.service; then exit; fi
         end_trial --no-block
         bring_into_force /nonexistent
-        rm -f $warning /run/muster-baseline.lock
+        label_ports
+        rm -f $warning $warning-time /run/muster-baseline.lock
         ;;
     *) fail "usage: muster-baseline check|try|confirm|undo|restore|verify|ports|bridges|remove" ;;
 esac

@@ -6,9 +6,11 @@ old=$MUSTER_OLD/files/etc/muster/baseline
 new=$MUSTER_NEW/files/etc/muster/baseline
 drop_in=/etc/ssh/sshd_config.d/00-muster-baseline.conf
 work=$(mktemp -d "$MUSTER_NEW/work.XXXXXX")
-admins='' provider=''
+admins='' provider='' public_ports=''
 # shellcheck source=/dev/null
 . "$new/settings"
+# shellcheck source=/dev/null
+. "$new/host.sh"
 export LC_ALL=C
 set -f
 
@@ -86,8 +88,7 @@ matches() {
 
 has_key() {
     home=$(getent passwd "$1" | cut -d : -f 6)
-    for file in $(values authorizedkeysfile | sed "s|%h|$home|g; s|%u|$1|g"); do
-        case $file in /*) ;; *) file=$home/$file ;; esac
+    for file in $(echo "$settings" | sshd_key_files "$1"); do
         # This run may bring the key.
         if [ "$file" = "$home/.ssh/authorized_keys" ] && matches "$1" "$admins"; then return; fi
         if timeout 5 grep -qs '^[[:space:]]*[^#[:space:]]' "$file"; then return; fi
@@ -100,7 +101,7 @@ logins() {
     config=$1
     shift
     for user; do
-        settings=$(sshd -T -f "$config" -C "user=$user,host=localhost,addr=192.0.2.1" 2>/dev/null)
+        settings=$(sshd_settings_of "$user" -f "$config" 2>/dev/null)
         groups=$(id -Gn "$user" 2>/dev/null) || groups=$user
         if matches "$user" "$(values denyusers | grep -v @)" || matches "$groups" "$(values denygroups)"; then continue; fi
         matches "$user" "$(values allowusers | grep . || echo '*')" || continue
@@ -115,8 +116,8 @@ logins() {
     done
 }
 
-accepts_passwords() { sshd -T -f "$1" | grep -qE '^(password|kbdinteractive)authentication yes'; }
-limits_by_address() { sshd -T -f "$1" | grep -E '^(allow|deny)users .*@' | sort | paste -sd , -; }
+accepts_passwords() { sshd_settings -f "$1" | grep -qE '^(password|kbdinteractive)authentication yes'; }
+limits_by_address() { sshd_settings -f "$1" | grep -E '^(allow|deny)users .*@' | sort | paste -sd , -; }
 
 # report TEXT METHOD LOGINS OTHERS: names the users who have this method only among the first log-ins.
 report() {
@@ -126,10 +127,10 @@ report() {
 
 # shellcheck disable=SC2086 # Lists of names.
 check_sshd() {
-    command -v sshd >/dev/null && mkdir -p /run/sshd && sshd -t 2>/dev/null || return 0
+    sshd_settings >/dev/null 2>&1 || return 0
     sed '/^# Limits$/,$d' "$new/sshd.conf" >"$work/drop-in"
     next_config >"$work/config"
-    if ! errors=$(sshd -t -f "$work/config" 2>&1); then
+    if ! errors=$(sshd_settings -f "$work/config" 2>&1 >/dev/null); then
         echo "warning: sshd rejects the new settings as the node is now: $(echo "$errors" | tr -d '\r' | sed "s|$work/||; q")"
         return
     fi
@@ -159,7 +160,21 @@ check_sshd() {
     fi
 }
 
+check_host() {
+    if [ -n "${host_firewall?}" ] && [ -n "$public_ports" ]; then
+        echo "warning: the rules of $host_firewall apply too; other machines reach these ports only if it admits them: $public_ports"
+    fi
+    if ${has_selinux:?} && grep -qi '^port ' "$new/sshd.conf"; then echo "warning: SELinux is told to allow the ports of sshd"; fi
+
+    file=/etc/dnf/automatic.conf
+    if [ -e "$MUSTER_NEW/files$file" ] && [ ! -e "$MUSTER_OLD/files$file" ] && [ -e $file ] &&
+        ! cmp -s $file "$MUSTER_NEW/files$file" && ! package_has_file dnf-automatic $file; then
+        echo "interrupts_work: the host's own settings in $file are replaced; list the packages that they exclude under \`manual_updates\`"
+    fi
+}
+
 # Most changes are those of the list of nodes.
 grep -qE '^/etc/muster/baseline/(firewall.nft|sshd.conf|settings)$' "$MUSTER_CHANGED" || exit 0
 check_firewall
 check_sshd
+check_host

@@ -10,7 +10,7 @@ with_keys=' {{ vars.admins | selectattr("ssh_authorized_keys") | map(attribute="
 
 # check.sh compares the rules of a node that has a firewall already.
 if [ -n "$has_firewall" ] && [ ! -s /var/lib/muster/access/firewall.nft ]; then
-  open="$open$own $(sshd -T 2>/dev/null | sed -n 's/^port //p' | tr '\n' ' ')"
+  open="$open$own $(sshd_ports | tr '\n' ' ')"
   listening=$(ss -Hlntup)
   echo "$listening" | awk -v open="$open" -v limited="$limited" '
     !NF || $5 ~ /^(127\.|\[::1\]|\[::ffff:127\.)|%lo:/ { next }
@@ -28,8 +28,8 @@ fi
 case $enabled in *' passwordauthentication '*) exit 0 ;; esac
 command -v sshd >/dev/null || exit 0
 config=$(cat /etc/ssh/sshd_config /etc/ssh/sshd_config.d/*.conf 2>/dev/null || true)
-# Without /run/sshd, it cannot tell, and its default is to accept passwords.
-settings_of() { sshd -T -C "user=$1,host=localhost,addr=192.0.2.1" 2>/dev/null || echo 'passwordauthentication yes'; }
+# If it cannot tell, its default is to accept passwords.
+settings_of() { sshd_settings_of "$1" 2>/dev/null || echo 'passwordauthentication yes'; }
 asks() { grep -qE '^(password|kbdinteractive)authentication yes'; }
 settings=$(settings_of nobody) accounts=
 has_blocks=$(echo "$config" | grep -i '^[[:space:]]*Match ' || true)
@@ -39,8 +39,8 @@ for name in $names; do
   if [ -n "$has_blocks" ]; then
     settings=$(settings_of "$name")
     # A block may keep them on.
-    if ! echo "$settings" | asks || sshd -T -o PasswordAuthentication=no -o KbdInteractiveAuthentication=no \
-      -C "user=$name,host=localhost,addr=192.0.2.1" 2>/dev/null | asks; then continue; fi
+    if ! echo "$settings" | asks ||
+      sshd_settings_of "$name" -o PasswordAuthentication=no -o KbdInteractiveAuthentication=no 2>/dev/null | asks; then continue; fi
   fi
   methods=$(echo "$settings" | sed -n 's/^authenticationmethods //p' | tr ' ' '\n')
   if [ -n "$methods" ] && ! echo "$methods" | grep -qvE 'password|keyboard'; then
@@ -50,10 +50,7 @@ for name in $names; do
   awk -F : -v name="$name" '$1 == name && $2 ~ /^[^!*]/ { found = 1 } END { exit !found }' /etc/shadow || continue
   case $with_keys in *" $name "*) continue ;; esac
   [ "$name" != root ] || echo "$settings" | grep -qx 'permitrootlogin yes' || continue
-  home=$(getent passwd "$name" | cut -d : -f 6)
-  patterns=$(echo "$settings" | sed -n 's/^authorizedkeysfile //p')
-  for file in $(echo "${patterns:-.ssh/authorized_keys}" | sed "s|%h|$home|g; s|%u|$name|g"); do
-    case $file in /*) ;; *) file=$home/$file ;; esac
+  for file in $(echo "$settings" | sshd_key_files "$name"); do
     ! grep -qs '^[[:space:]]*[^#[:space:]]' "$file" || continue 2
   done
   accounts="$accounts $name"

@@ -3,9 +3,28 @@ description: Administrators with keys, a hardened sshd, a firewall, time synchro
 
 systems:
   debian-12:
+    values:
+      common: [nftables, iproute2, sudo]
+      updates: [unattended-upgrades]
+      updates_file: /etc/apt/apt.conf.d/52muster-updates
+      sshd: ssh
+      chrony: chrony
+      is_redhat: false
   debian-13:
+  ubuntu-22.04: { tested: false }
   ubuntu-24.04: { tested: false }
-  redhat: { refused: it uses Debian's packages and paths }
+  ubuntu-26.04: { tested: false }
+  rocky-9: &enterprise
+    tested: false
+    values:
+      common: [nftables, iproute, sudo, diffutils, policycoreutils-python-utils]
+      updates: [dnf-automatic]
+      updates_file: /etc/dnf/automatic.conf
+      sshd: sshd
+      chrony: chronyd
+      is_redhat: true
+  rocky-10: *enterprise
+  redhat: { refused: it has the names of packages only for versions 9 and 10 of Rocky Linux and its relatives }
 
 vars:
   admins:
@@ -49,6 +68,7 @@ let:
   own_sources: "{{ vars.port_sources | selectattr('port', 'in', group.listening.declared) | list }}"
   closed_ports: "{{ group.listening.internal if vars.close_internal_ports else [] }}"
   public_ports: "{{ group.listening.declared | reject('in', let.closed_ports + let.own_sources | map(attribute='port') | list) | list }}"
+  chrony_folder: { path: /etc/chrony.conf, content: "confdir /etc/chrony/conf.d\n", append: true, defer: true }
   uses_ptp: "{{ vars.time and vars.ptp }}"
 
 check: { source: check.sh, timeout: 5m }
@@ -58,19 +78,21 @@ data:
     kind: disposable
     find: |
       for name in {{ "ntp ntpsec openntpd" if vars.time }}; do
-        ! dpkg-query --show --showformat='${Status}' $name 2>/dev/null | grep -q 'ok installed' || echo "$name, which chrony replaces"
+        ! package_version $name >/dev/null || echo "$name, which chrony replaces"
       done
 
-packages: [nftables, iproute2, sudo]
+packages: "{{ system.common }}"
 cloud_init:
   users: "{{ vars.admins | pick('name', 'ssh_authorized_keys', 'default_shell=/bin/bash', 'sudo=ALL=(ALL) NOPASSWD:ALL') }}"
+  write_files: "{{ [let.chrony_folder] if system.is_redhat and vars.time else [] }}"
 files:
+  /etc/muster/baseline/host.sh: { source: built-in/host.sh }
   /etc/muster/baseline/rules: { source: rules.sh, mode: "0755" }
   /etc/systemd/system/nftables.service.d/muster-baseline.conf: { source: nftables.conf }
   /etc/systemd/system/muster-baseline-bridges.service: { source: bridges.service }
   /usr/local/sbin/muster-baseline: { source: access.sh, mode: "0755" }
   /etc/systemd/system/muster-baseline.service: { source: access.service }
-  /etc/systemd/system/ssh.service.d/muster-baseline.conf: { source: ssh.conf }
+  "/etc/systemd/system/{{ system.sshd }}.service.d/muster-baseline.conf": { source: ssh.conf }
   /etc/muster/baseline/firewall.nft: { template: firewall.nft.j2, validate: 'nft --check --file "$MUSTER_FILE"' }
   /etc/muster/baseline/sshd.conf:
     template: sshd.conf.j2
@@ -80,10 +102,11 @@ files:
   /etc/muster/baseline/nodes: { template: nodes.j2 }
   /etc/muster/baseline/time: { template: time.sh.j2, mode: "0755" }
   /etc/chrony/conf.d/muster.conf: { template: chrony.conf.j2 }
-  /etc/apt/apt.conf.d/52muster-updates: { template: updates.conf.j2 }
+  "{{ system.updates_file }}": { template: updates.conf.j2 }
+  /etc/needrestart/conf.d/muster-baseline.conf: { template: needrestart.conf.j2 }
 features:
   time: { when: time, packages: [chrony] }
-  updates: { when: security_updates, packages: [unattended-upgrades] }
+  updates: { when: security_updates, packages: "{{ system.updates }}" }
   ptp:
     when: uses_ptp
     packages: [linuxptp]
@@ -105,6 +128,7 @@ reload:
     command: >-
       systemctl daemon-reload && systemctl enable --quiet muster-baseline-bridges 2>/dev/null &&
       if systemctl is-active --quiet docker; then systemctl restart muster-baseline-bridges; fi
+      {{- " && systemctl enable --quiet --now dnf-automatic.timer" if system.is_redhat and vars.security_updates }}
   - name: baseline-time
     files: [/etc/muster/baseline/time, /etc/chrony/conf.d/muster.conf, /etc/systemd/system/muster-ptp.service]
     command: /etc/muster/baseline/time start
@@ -115,12 +139,15 @@ test:
     groups:
       web: { recipe: baseline, image: debian-12, count: 2..3 }
   verify:
-    - { on: "@web", command: "muster-baseline check && sshd -T | grep -x 'passwordauthentication no'" }
+    - { on: "@web", command: "muster-baseline check && sshd -T | grep -ix 'passwordauthentication no'" }
     - on: web-1
       command: for node in $MUSTER_NODES; do nft list table inet muster_baseline | grep -w "$(getent hosts $node | cut -d ' ' -f 1)"; done
+  # The firewall must never be missing.
+  work_start: { on: web-1, command: "systemd-run --collect --unit=test-work sh -c 'while nft list table inet muster_baseline >/dev/null; do sleep 0.1; done'" }
+  work_verify: { on: web-1, timeout: 20s, command: systemctl is-active test-work && systemctl stop test-work }
   edits:
     - vars: { sshd: { Port: [22, 2222], Ciphers: [aes256-ctr, aes128-ctr] }, trusted_networks: [192.0.2.0/24], security_updates: false }
-      verify: { on: "@web", command: "sshd -T | grep -x 'ciphers aes256-ctr,aes128-ctr' && nft list ruleset | grep -c '2222\\|192.0.2.0' | grep -x 2" }
+      verify: { on: "@web", command: "sshd -T | grep -ix 'ciphers aes256-ctr,aes128-ctr' && nft list ruleset | grep -c '2222\\|192.0.2.0' | grep -x 2" }
       undone: { on: "@web", command: "! nft list ruleset | grep '2222\\|192.0.2.0'" }
     - { vars: { sshd: { NoSuchSetting: 1 } }, refused: Bad configuration option }
     - { vars: { firewall_rules: [no such rule] }, refused: no such rule }

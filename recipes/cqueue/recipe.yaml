@@ -4,6 +4,7 @@ description: A task queue with CQueue's REST interface. The master stores the ta
 systems:
   debian-12: { values: { docker: [docker.io] } }
   debian-13: { values: { docker: [docker.io, docker-cli] } }
+  ubuntu: { tested: false, values: { docker: [docker.io] } }
   redhat: { refused: it uses Debian's packages and paths }
 
 vars:

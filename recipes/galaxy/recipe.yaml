@@ -4,6 +4,8 @@ description: Galaxy, the server for scientific workflows, with workers that run 
 systems:
   debian-12: { values: { libmagic: libmagic1, docker: [docker.io] } }
   debian-13: { values: { libmagic: libmagic1t64, docker: [docker.io, docker-cli] } }
+  ubuntu-22.04: { tested: false }
+  ubuntu: { tested: false, values: { libmagic: libmagic1t64, docker: [docker.io] } }
   redhat: { refused: it uses Debian's packages and paths }
 
 vars:

@@ -14,8 +14,10 @@ if [ -n "$folder" ]; then
 else
   curl -fsSL --retry 3 --create-dirs --output /etc/apt/keyrings/kubernetes.asc "${repository%/}/Release.key"
   echo "deb [signed-by=/etc/apt/keyrings/kubernetes.asc] $repository /" > /etc/apt/sources.list.d/kubernetes.list
-  apt-get -q update
-  DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install kubeadm kubelet kubectl
+  # shellcheck source=/dev/null
+  . /usr/local/lib/kubernetes/host.sh
+  packages_refresh || true
+  packages_install kubeadm kubelet kubectl
   apt-mark hold kubeadm kubelet kubectl
   registry=
 fi

@@ -44,6 +44,7 @@ disks: [/var/lib/containerd, /var/lib/kubelet]
 files:
   /etc/kubernetes/settings: { template: settings.j2 }
   /etc/kubernetes/peers: { template: peers.j2 }
+  /usr/local/lib/kubernetes/host.sh: { source: built-in/host.sh }
   /usr/local/lib/kubernetes/install: { source: install.sh, mode: "0755" }
   /usr/local/lib/kubernetes/images: { source: images.sh, mode: "0755" }
   /usr/local/lib/kubernetes/network: { source: network.sh, mode: "0755" }

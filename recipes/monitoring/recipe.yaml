@@ -2,16 +2,21 @@ name: monitoring
 description: Prometheus with an exporter on each node, Alertmanager and Grafana; targets, alerts and dashboards follow the cluster file.
 
 systems:
-  debian-12: { values: { server: [prometheus], exporter: [prometheus-node-exporter], is_debian: true } }
+  debian-12:
+    values: { server: [prometheus, curl], exporter: [prometheus-node-exporter], alerts: [prometheus-alertmanager, curl], is_debian: true }
   debian-13:
   ubuntu-24.04: { tested: false }
-  rocky-9:
+  ubuntu-26.04: { tested: false }
+  # These systems always have curl, from one of two packages that conflict.
+  rocky-9: &epel
     tested: false
     values:
-      server: [epel-release, golang-github-prometheus]
-      exporter: [epel-release, golang-github-prometheus-node-exporter]
+      server: [epel-release, prometheus]
+      exporter: [epel-release, node-exporter]
+      alerts: [epel-release, alertmanager]
       is_debian: false
-  redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
+  rocky-10: *epel
+  redhat: { refused: it has the names of packages only for versions 9 and 10 of Rocky Linux and its relatives }
 
 secrets:
   ca: { as: ca, help: Prometheus and the exporters authenticate each other with its certificates }
@@ -104,12 +109,9 @@ roles:
       settings:
         kind: disposable
         find: |
-          if [ -e /etc/prometheus/alertmanager.yml ]; then
-            packaged=$(dpkg-query --show --showformat='${Conffiles}' prometheus-alertmanager 2>/dev/null || true)
-            sum=$(md5sum < /etc/prometheus/alertmanager.yml | cut -d ' ' -f 1)
-            echo "$packaged" | grep -q "$sum" || echo the receivers in /etc/prometheus/alertmanager.yml
-          fi
-    packages: [prometheus-alertmanager, curl]
+          file=/etc/prometheus/alertmanager.yml
+          [ ! -e $file ] || package_has_file prometheus-alertmanager $file || echo the receivers in $file
+    packages: "{{ system.alerts }}"
     internal_ports: [9093]
     without_login:
       - port: 9093
@@ -224,6 +226,9 @@ test:
     - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/alertmanagers | grep 127.0.0.1:9093 && python3 /root/receive.py" }
     - { on: monitor-1, command: "promtool query instant http://localhost:9090 'muster_usage_errors == 0' | grep web-2" }
   load: { on: monitor-1, command: "promtool query instant http://localhost:9090 up" }
+  # Earlier measurements stay.
+  work_start: { on: monitor-1, command: date +%s > /root/began }
+  work_verify: { on: monitor-1, command: "promtool query instant --time=$(cat /root/began) http://localhost:9090 up | grep '=> 1'" }
   edits:
     - vars: { retention: 2y, interval: 4s, slack: ["http://127.0.0.1:8066/"] }
       interrupts: true # Prometheus restarts

@@ -3,8 +3,8 @@
 [ "$MUSTER_REASON" = change ] && systemctl is-active --quiet nfs-share || exit 0
 
 settings() { sed -n 's/^server=.* folder=//p' "$1/files/etc/nfs-share/mount" 2>/dev/null; }
-# A client of version 0.3 gets another script for its mount.
-is_upgraded() { [ ! -e /etc/nfs-share/share.sh ] && grep -q ' /run/nfs-share/sftp ' /proc/self/mountinfo; }
+# A client from before version 0.5 gets another script for its mount.
+is_upgraded() { [ ! -e /etc/nfs-share/host.sh ]; }
 
 if [ "$(settings "$MUSTER_OLD")" != "$(settings "$MUSTER_NEW")" ] || is_upgraded; then
   echo "interrupts_work: mounts the shared folder again, which closes its open files"

@@ -7,16 +7,15 @@ systems:
       server: [nfs-ganesha, nfs-ganesha-vfs, openssh-server]
       client: [nfs-common, sshfs, bindfs]
       core_options: ""
-      selinux: false
   # Ganesha 6 otherwise exits without a capability that containers and sandbox nodes lack.
-  debian-13: { values: { core_options: "Allow_Set_Io_Flusher_Fail = true; " } }
+  debian-13: { values: &ganesha6 { core_options: "Allow_Set_Io_Flusher_Fail = true; " } }
   ubuntu-24.04: { tested: false }
+  ubuntu-26.04: { tested: false, values: *ganesha6 }
   rocky-9:
     tested: false
     values:
       server: [centos-release-nfs-ganesha5, nfs-ganesha, nfs-ganesha-vfs, openssh-server, policycoreutils-python-utils]
       client: [epel-release, nfs-utils, fuse-sshfs, bindfs]
-      selinux: true
   redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
 
 vars:
@@ -36,6 +35,8 @@ together: [/etc/nfs-share/host_key, /etc/nfs-share/client_key]
 check: { source: check.sh }
 
 files:
+  /etc/needrestart/conf.d/muster-nfs.conf: { source: needrestart.conf }
+  /etc/nfs-share/host.sh: { source: built-in/host.sh }
   /etc/nfs-share/share.sh: { source: share.sh }
 
 roles:
@@ -58,7 +59,8 @@ roles:
       /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
       /etc/nfs-share/host_key: { template: host_key.j2, mode: "0600", needed_by_data: false }
       /etc/nfs-share/authorized_keys: { template: authorized_keys.j2 }
-      /etc/systemd/system/nfs-share-sftp.service: { template: sftp.service.j2 }
+      /etc/nfs-share/sftp: { source: sftp.sh, mode: "0755" }
+      /etc/systemd/system/nfs-share-sftp.service: { source: sftp.service }
     units:
       nfs-ganesha:
         files: [/etc/ganesha/ganesha.conf]
@@ -100,6 +102,13 @@ test:
     # The protocol NFS, whatever the kernel of the nodes supports.
     - { on: "@client", command: "nfs-cat 'nfs://files-1/share/kept?version=4' | grep -x stored" }
   load: { on: client-1, command: kept=$(ls /shared/kept /srv/other/kept | grep .) && date > $kept.load }
+  # A program keeps a file open.
+  work_start:
+    on: client-1
+    command: |
+      file=$(ls /shared/kept /srv/other/kept | grep .).open
+      systemd-run --collect --unit=test-work sh -c "while date && test -e $file; do sleep 0.2; done > $file"
+  work_verify: { on: client-1, timeout: 20s, command: sleep 2 && systemctl is-active test-work && systemctl stop test-work }
   edits:
     - vars: { mount_point: /srv/other, protocol: sftp }
       interrupts: true

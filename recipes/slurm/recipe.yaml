@@ -33,9 +33,10 @@ systems:
   debian-13: { values: { slurm: "24.11", hides_cloud_nodes: false } }
   ubuntu-22.04: { refused: "its Slurm 21.08 lacks cgroup v2 and settings that the recipe needs, so upgrade the host to Ubuntu 24.04" }
   ubuntu-24.04: { tested: false, values: { slurm: "23.11", hides_cloud_nodes: false } }
+  ubuntu-26.04: { tested: false, values: { slurm: "25.11", hides_cloud_nodes: false } }
   rocky-9:
     tested: false
-    values:
+    values: &epel
       common: [epel-release, munge, slurm, iproute]
       head: [slurm-slurmctld, slurm-slurmdbd, mariadb-server]
       backup: [slurm-slurmctld]
@@ -47,7 +48,7 @@ systems:
       pam: [slurm-pam_slurm]
       nfs_client: [nfs-utils]
       nfs_server: [nfs-utils]
-      sftp: [fuse-sshfs, bindfs]
+      sftp: [fuse-sshfs, bindfs, policycoreutils-python-utils]
       certificates: /etc/pki/tls/certs/ca-bundle.crt
       # These packages create no account.
       user: root
@@ -56,7 +57,8 @@ systems:
       mariadb: /etc/my.cnf.d
       plain_units: true
       from_epel: true
-  redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
+  rocky-10: { tested: false, values: { <<: *epel, slurm: "26.05", hides_cloud_nodes: false } }
+  redhat: { refused: it has the names of packages only for versions 9 and 10 of Rocky Linux and its relatives }
 
 vars:
   production:
@@ -344,6 +346,8 @@ features:
     files:
       /etc/slurm/settings: { template: conf/settings.j2 }
       /etc/slurm/people: { template: conf/people.j2 }
+      /etc/needrestart/conf.d/muster-slurm.conf: { source: conf/needrestart.conf }
+      /usr/local/lib/slurm/host.sh: { source: built-in/host.sh }
       /usr/local/lib/slurm/read.sh: { source: lib/read.sh }
       /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
       /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
@@ -382,7 +386,8 @@ features:
     reload:
       - name: slurm-sshd
         files: [/etc/ssh/sshd_config.d/60-slurm-ldap.conf, /etc/ssh/sshd_config.d/61-slurm-keys.conf]
-        command: "! systemctl is-active --quiet sshd || systemctl reload sshd"
+        # The agent reloads sshd itself when these files leave with the recipe.
+        command: "[ ! -e /usr/local/lib/slurm/host.sh ] || { . /usr/local/lib/slurm/host.sh && sshd_apply reload; }"
 
   shares:
     when: folders
@@ -591,13 +596,13 @@ test:
       head: { recipe: slurm/head, image: debian-12 }
       compute: { recipe: slurm/compute, image: debian-12, count: 2..3 }
       login: { recipe: slurm/login, image: debian-12 }
-  verify: { on: head-1, command: "cd /; srun hostname | grep compute-" }
-  # One job runs, and another one waits for it.
+  verify: { on: head-1, command: "cd /; srun printenv SLURMD_NODENAME" }
+  # One job runs with an open file in its home, and another one waits for it.
   work_start:
     on: head-1
     command: |
       set -e; cd /tmp
-      first=$(runuser -u student -- sbatch --parsable --no-requeue --mem=50 --wrap 'trap "exit 0" USR1; while sleep 1; do :; done')
+      first=$(runuser -u student -- sbatch --parsable --no-requeue --mem=50 --wrap 'trap "exit 0" USR1; cd; while date && test -e ~/dates; do sleep 0.2; done > dates; exit 1')
       second=$(runuser -u student -- sbatch --parsable --mem=50 -d "afterok:$first" --wrap true)
       echo "$first $second" > /root/jobs
       until squeue -h -j "$first" -o %T | grep -qx RUNNING; do sleep 1; done

@@ -4,6 +4,7 @@ description: Docker Swarm with one or several managers and any number of workers
 systems:
   debian-12: { values: { docker: [docker.io] } }
   debian-13: { values: { docker: [docker.io, docker-cli] } }
+  ubuntu: { tested: false, values: { docker: [docker.io] } }
   redhat: { refused: it uses Debian's packages and paths }
 
 vars:

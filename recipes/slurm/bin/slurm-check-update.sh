@@ -6,6 +6,8 @@ roles='' node=''
 . /etc/slurm/settings
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/host.sh
 export LC_ALL=C
 
 fail() {
@@ -14,14 +16,10 @@ fail() {
 }
 
 [ "$roles" != " storage " ] || exit 0
-if command -v apt-get > /dev/null; then
-  installed=$(dpkg-query -W slurm-client | cut -f 2)
-  pending=$(apt-get --simulate --with-new-pkgs upgrade)
-  next=$(echo "$pending" | sed -n 's/^Inst slurm-client [^(]*(\([0-9.]*\).*/\1/p')
-else
-  installed=$(rpm -q --queryformat '%{VERSION}' slurm)
-  next=$(dnf --quiet repoquery --upgrades --latest-limit 1 --queryformat '%{version}' slurm)
-fi
+[ "${package_manager?}" = apt-get ] && package=slurm-client || package=slurm
+installed=$(package_version $package)
+next=$(package_update $package)
+next=${next%%[!0-9.]*}
 [ -n "$next" ] && [ "$(release_number "$next")" != "$(release_number "$installed")" ] || exit 0
 
 case $roles in

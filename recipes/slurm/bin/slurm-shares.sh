@@ -4,13 +4,15 @@
 # slurm-shares check [PATH]: whether all folders, or the one with this path, are in place and answer.
 # slurm-shares wait:         ends when all folders are mounted, so that no job writes to the local disk instead.
 # slurm-shares end:          unmounts and unexports everything for good, once the cluster file has no `shared`.
-# slurm-shares apply|watch|stop are the commands of the unit.
+# slurm-shares apply|watch|stop are the commands of the unit. A restart leaves everything in place.
 set -u
 protocol='' server='' is_server='' is_head='' users='' clients='' client_key='' host_key='' folders=''
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/share.sh
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/host.sh
 run=/run/slurm-shares
 exports=/etc/exports.d/slurm.exports
 warning=/run/muster/warnings/slurm-homes
@@ -178,6 +180,17 @@ attach_homes() {
     "copy the files to the home on the server, and rename the folder in /home of the node" > $warning
 }
 
+# Log-ins need their shared homes, and the second sshd its port and the files.
+selinux_settings() {
+  echo "$folders" | while read -r path source _; do
+    if is_served "$source"; then
+      [ "$protocol" != sftp ] || echo 2051 ssh_chroot_rw_homedirs
+    elif [ "$path" = /home ]; then
+      if [ "$source$protocol" = -sftp ]; then echo use_fusefs_home_dirs; else echo use_nfs_home_dirs; fi
+    fi
+  done
+}
+
 apply() (
   load
   install -d -m 700 $run
@@ -196,6 +209,8 @@ apply() (
       detach "$path"
     fi
   done
+  # shellcheck disable=SC2046
+  selinux_require slurm $(selinux_settings)
   serve
   echo "$folders" | {
     status=0
@@ -254,22 +269,29 @@ start() {
 }
 
 stop() {
+  unit_is_ending slurm-shares.service || return 0
+  # A run that has begun would mount them again. The lock is held until it has been ended.
+  if [ -d $run ]; then exec 9> $run/lock && flock -w 10 9; fi
   for record in "$run"/mounted/*; do
     if [ -e "$record" ]; then detach "$(cut -d ' ' -f 1 "$record")"; fi
   done
   awk -v top=$run/export/ 'index($5, top) == 1 { print $5 }' /proc/self/mountinfo | xargs -r umount --lazy
+  unit_end_processes slurm-shares.service
   # During a reboot, clients have to wait instead of being refused.
-  if [ -e $exports ] && [ "$(systemctl is-system-running)" != stopping ]; then
+  [ "$(systemctl is-system-running)" != stopping ] || return 0
+  if [ -e $exports ]; then
     rm -f $exports $run/exported
     exportfs -r
   fi
+  selinux_require slurm
 }
 
 # The unit stays idle, since `up` would start it again.
 end() {
   if grep -qx shared=yes /etc/slurm/settings; then fail "remove \`shared\` from the cluster file, and run \`muster up\` first"; fi
   rm -f /etc/slurm/shares
-  systemctl restart slurm-shares
+  systemctl stop slurm-shares
+  systemctl start slurm-shares
 }
 
 case ${1:-} in

@@ -14,14 +14,12 @@ if [ -e /etc/slurm/slurm.conf ]; then echo "has_conf yes"; fi
 if grep -qsx has_foreign_conf=yes /etc/slurm/settings; then echo "had_foreign_conf yes"; fi
 
 # The installed release, or else the one that would be installed.
-{
-  if command -v rpm > /dev/null; then rpm -q --queryformat '%{VERSION}\n' slurm || true; fi
-  if command -v sinfo > /dev/null; then
-    dpkg-query -W slurm-client | cut -f 2
-  else
-    apt-cache policy slurm-client | sed -n 's/^ *Candidate: //p'
-  fi
-} 2> /dev/null | sed -n 's/^\([0-9][0-9]\.[0-9][0-9]\).*/release \1/p'
+[ "${package_manager?}" = apt-get ] && package=slurm-client || package=slurm
+{ package_version $package || command -v sinfo > /dev/null || package_candidate $package; } | sed -n 's/^\([0-9][0-9]\.[0-9][0-9]\).*/release \1/p'
+
+echo "noexec $(for folder in /var/lib/slurm/slurmd /var/spool/slurm/d; do allows_programs $folder || echo $folder; done | xargs)"
+if ${has_selinux:?}; then echo "has_selinux yes"; fi
+echo "firewall ${host_firewall?}"
 
 if ! systemd-detect-virt --container --quiet && { grep -qw nfsd /proc/filesystems || modprobe --dry-run --quiet nfsd; }; then
   echo "serves_nfs yes"

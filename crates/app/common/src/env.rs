@@ -26,6 +26,8 @@ pub const FORWARDED_VARIABLES: [&str; 9] = [
 ];
 /// The configuration file of ssh, instead of `~/.ssh/config`.
 pub const SSH_CONFIG: &str = "MUSTER_SSH_CONFIG";
+/// The password for `sudo` in `doctor --hosts` and `recipe test --hosts`.
+pub const SUDO_PASSWORD: &str = "MUSTER_SUDO_PASSWORD";
 /// The URL of the database with the state, or `sqlite`.
 pub const STORE: &str = "MUSTER_STORE";
 /// The file with the key that encrypts the state in a database.

@@ -171,7 +171,7 @@ for path in {paths}; do if [ -e $path ] || [ -L $path ]; then echo "fact $path|"
 }
 
 /// The beginning of a script that decides on the host. It sets `package_manager` to the name of that program, if there
-/// is one, and `has_systemd` to `true` or `false`.
+/// is one, `host_firewall` to `firewalld` or `ufw` if that is on, and `has_systemd` and `has_selinux` to `true` or `false`.
 pub fn shell_variables() -> String {
     let paths: Vec<String> =
         PACKAGE_MANAGERS.map(PackageManager::program).into_iter().flat_map(program_paths).collect();
@@ -180,6 +180,10 @@ pub fn shell_variables() -> String {
         "package_manager=
 for path in {paths}; do if [ -e $path ]; then package_manager=${{path##*/}}; break; fi; done
 if [ -d {SYSTEMD} ]; then has_systemd=true; else has_systemd=false; fi
+if [ -e {SELINUX} ]; then has_selinux=true; else has_selinux=false; fi
+host_firewall=
+if [ -e {UFW} ] && grep -qx ENABLED=yes {UFW}; then host_firewall=ufw; fi
+if [ -L {STARTED}firewalld.service ]; then host_firewall=firewalld; fi
 "
     )
 }

@@ -10,6 +10,9 @@ impl Client {
     /// Logs in anew. `None` if that fails, or if it does not use exactly one plain key that is known here.
     pub async fn accepted_key(&self, target: &Target) -> Option<PublicKey> {
         let session = self.connect(target).await.ok()?;
+        if session.is_by_password() {
+            return None;
+        }
         let folder = tempfile::tempdir().ok()?;
         let log = folder.path().join("log");
         let mut command = self.settings().command();

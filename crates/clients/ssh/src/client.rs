@@ -22,6 +22,8 @@ use crate::{Problem, SshError, Target};
 
 /// The maximum number of parallel log-ins. More would only wait for this machine's processors.
 const LOGINS_MAX: usize = 32;
+/// How long a host that has refused all keys is not offered them again.
+const REFUSAL_KEPT: Duration = Duration::from_secs(30);
 /// The maximum length of a chain of jump hosts.
 const JUMPS_MAX: usize = 8;
 /// Paths of Unix sockets have at most 107 bytes; `ssh` needs 17 of them for a temporary name, and the file names need some.
@@ -217,7 +219,7 @@ impl Client {
             }
             None => None,
         };
-        let error = match self.open(self.0.settings.command(), target, purpose, jump.as_ref()).await {
+        let error = match self.open_with_keys(target, purpose, jump.as_ref()).await {
             Ok(connection) => return Ok(Session::new(target, resolved, connection, jump)),
             Err(error) => error,
         };
@@ -230,6 +232,8 @@ impl Client {
             let command = with_password(self.0.settings.command(), method, &password);
             match self.open(command, target, purpose, jump.as_ref()).await {
                 Ok(mut connection) => {
+                    // It may get a key now.
+                    self.0.passwords.lock().wanted_by.remove(target);
                     connection.by_password = true;
                     return Ok(Session::new(target, resolved, connection, jump));
                 }
@@ -238,6 +242,24 @@ impl Client {
             }
         }
         Err(SshError::new(target, Problem::PasswordWrong, ""))
+    }
+
+    /// Does not repeat a recent refusal by an existing host: sshd and fail2ban block an address after a few.
+    async fn open_with_keys(
+        &self,
+        target: &Target,
+        purpose: Purpose,
+        jump: Option<&Session>,
+    ) -> Result<Connection, SshError> {
+        let known = self.0.passwords.lock().wanted_by.get(target).cloned();
+        if let Some((_, error)) = known.filter(|(at, _)| at.elapsed() < REFUSAL_KEPT) {
+            return Err(error);
+        }
+        self.open(self.0.settings.command(), target, purpose, jump).await.inspect_err(|error| {
+            if error.password_method().is_some() && matches!(self.0.settings.host_keys, HostKeys::Configured) {
+                self.0.passwords.lock().wanted_by.insert(target.clone(), (Instant::now(), error.clone()));
+            }
+        })
     }
 
     /// Opens a new connection.

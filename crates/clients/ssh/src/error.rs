@@ -100,12 +100,13 @@ const CONNECTION: [(&str, Problem); 26] = [
 ];
 
 /// Messages of programs on the host.
-const COMMAND: [(&str, Problem); 15] = [
+const COMMAND: [(&str, Problem); 16] = [
     ("incorrect password", Problem::SudoPasswordWrong),
     ("Sorry, try again", Problem::SudoPasswordWrong),
     ("a password is required", Problem::SudoPassword),
     ("must have a tty", Problem::SudoRefused),
     ("not in the sudoers", Problem::SudoRefused),
+    ("I can't do that", Problem::SudoRefused),
     ("may not run sudo", Problem::SudoRefused),
     ("is not allowed to execute", Problem::SudoRefused),
     ("sudo: not found", Problem::NoSudo),
@@ -126,7 +127,10 @@ impl Problem {
             Self::Settings => "check ~/.ssh/config: `ssh -G HOST` prints the resulting settings",
             Self::UnknownName => "use its address, or set `HostName` in ~/.ssh/config",
             Self::Unreachable => "check that it is switched on, that sshd runs, and that no firewall blocks the port",
-            Self::Busy => "the host may be booting, or have too many connections (`MaxStartups` in sshd_config)",
+            Self::Busy => {
+                "the host may be booting, block this address for a while after failed log-ins (`PerSourcePenalties` in \
+                 sshd_config), or have too many connections (`MaxStartups`)"
+            }
             Self::Denied => {
                 "check user and key with `ssh HOST`; a key with a passphrase must be in the agent (`ssh-add`); \
                  for a password, run `muster up` in a terminal"

@@ -30,3 +30,6 @@ pub use payload::Payload;
 pub use resolve::Resolved;
 pub use session::{RemoteFile, Session};
 pub use target::{Target, TargetError};
+
+/// The maximum difference of a host to this machine's clock. Certificates allow for an hour between two nodes.
+pub const CLOCK_MAX: std::time::Duration = std::time::Duration::from_mins(20);

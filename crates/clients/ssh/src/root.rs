@@ -27,15 +27,19 @@ impl Session {
                 if raw.code == Some(0) {
                     return Ok(session);
                 }
-                let (problem, detail) = Problem::of_command(&raw.stderr);
-                Err(SshError::new(self.name(), problem, detail))
+                Err(self.refusal_of_sudo(raw.code, &raw.stderr, Problem::SudoPasswordWrong))
             }
         }
     }
 
     async fn why_sudo_refuses(&self) -> Result<SshError, SshError> {
         let output = self.run("sudo -k -n /bin/sh -c :").await?;
-        let (problem, detail) = Problem::of_command(&output.stderr);
-        Ok(SshError::new(self.name(), problem, detail))
+        Ok(self.refusal_of_sudo(Some(output.code), &output.stderr, Problem::SudoPassword))
+    }
+
+    /// Each implementation and language has other messages, so the `usual` problem is assumed unless they name another.
+    fn refusal_of_sudo(&self, code: Option<i32>, messages: &str, usual: Problem) -> SshError {
+        let (problem, detail) = Problem::of_command(messages);
+        SshError::new(self.name(), if problem == Problem::Failed && code == Some(1) { usual } else { problem }, detail)
     }
 }

@@ -9,6 +9,7 @@ mod draft;
 mod effect;
 mod fields;
 mod fingerprint;
+pub mod host;
 mod keys;
 pub mod kinds;
 mod merge_applied;

@@ -9,6 +9,13 @@ const ENTERPRISE: [&str; 5] = ["rocky", "almalinux", "rhel", "centos", "ol"];
 /// The other members of the family `redhat`.
 const RELATED: [&str; 2] = ["fedora", "amzn"];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Distribution {
+    Debian,
+    Ubuntu,
+    RedHat,
+}
+
 /// An operating system, by `ID` and `VERSION_ID` of os-release.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct System {
@@ -41,6 +48,19 @@ impl System {
         let is_known =
             ["debian", "ubuntu", "alpine"].iter().chain(&ENTERPRISE).chain(&RELATED).any(|known| *known == id);
         is_known.then(|| Self { id: id.to_owned(), version: version.to_owned() })
+    }
+
+    /// Its distribution, or the one that it follows, with a number that is higher for later releases. For Debian and Ubuntu, that is
+    /// the year, so that they can be compared. A system without a version counts as the latest.
+    fn origin(&self) -> Option<(Distribution, u32)> {
+        let major = u32::from(self.version.split('.').next()?.parse().unwrap_or(u16::MAX));
+        match self.id.as_str() {
+            "debian" | "raspbian" => Some((Distribution::Debian, 1999 + 2 * major)),
+            "ubuntu" | "pop" | "neon" => Some((Distribution::Ubuntu, 2000 + major)),
+            "linuxmint" => Some((Distribution::Ubuntu, 1980 + 2 * major)),
+            id if ENTERPRISE.contains(&id) || RELATED.contains(&id) => Some((Distribution::RedHat, major)),
+            _ => None,
+        }
     }
 
     /// The keys of `systems` that apply to it, best first, each with whether it means this very system.
@@ -93,6 +113,26 @@ impl SupportedSystems {
         self.0.iter().filter(|(_, support)| *support == Support::Tested).map(|(name, _)| name.as_str()).collect()
     }
 
+    /// The latest entry of its family that is not later than the system, or else the earliest.
+    fn nearest_relative(&self, system: &System) -> Option<usize> {
+        let (distribution, release) = system.origin()?;
+        let usable = self.0.iter().enumerate().filter(|(_, (_, support))| !matches!(support, Support::Refused(_)));
+        let ranked = usable.filter_map(|(at, (key, _))| {
+            let listed = System::of_fact(&key.replacen('-', " ", 1))?;
+            let (other, other_release) = listed.origin()?;
+            let other_release = if listed.version.is_empty() { release } else { other_release };
+            // Ubuntu takes its packages from Debian, but not the other way round.
+            let is_distant = match (distribution, other) {
+                (Distribution::Debian, Distribution::Ubuntu) => true,
+                (Distribution::Ubuntu, Distribution::Debian) => false,
+                _ if distribution == other => false,
+                _ => return None,
+            };
+            Some(((is_distant, other_release > release, other_release.abs_diff(release)), at))
+        });
+        ranked.min().map(|(_, at)| at)
+    }
+
     fn position(&self, system: &System) -> Option<(usize, bool)> {
         let position = |key: &str| self.0.iter().position(|(name, _)| name == key);
         system.keys().into_iter().find_map(|(key, is_same)| Some((position(&key)?, is_same)))
@@ -108,9 +148,12 @@ pub struct Systems {
 }
 
 impl Systems {
-    /// What templates see as `system`: the values of the first entry, unless another one fits.
+    /// What templates see as `system`: the values of its entry, of its nearest relative, or of the first entry.
     pub fn values_for(&self, system: Option<&System>) -> Option<&Tree> {
-        self.values.get(system.and_then(|system| self.supported.position(system)).map_or(0, |(at, _)| at))
+        let position = |system| {
+            self.supported.position(system).map(|(at, _)| at).or_else(|| self.supported.nearest_relative(system))
+        };
+        self.values.get(system.and_then(position).unwrap_or(0))
     }
 }
 
@@ -131,6 +174,24 @@ mod tests {
             ("host", None),
         ] {
             assert_eq!(System::of_image(image).map(|system| system.to_string()).as_deref(), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn an_unlisted_system_has_a_nearest_relative() {
+        let listed = ["debian-12", "debian-13", "ubuntu-24.04", "ubuntu-28.04", "rocky-9"];
+        let supported = SupportedSystems(listed.map(|name| (name.to_owned(), Support::Tested)).to_vec());
+        for (fact, expected) in [
+            ("ubuntu 26.04", Some("debian-13")),
+            ("ubuntu 24.10", Some("ubuntu-24.04")),
+            ("ubuntu 22.04", Some("debian-12")),
+            ("linuxmint 22.1", Some("ubuntu-24.04")),
+            ("debian", Some("debian-13")),
+            ("almalinux 10.0", Some("rocky-9")),
+            ("arch", None),
+        ] {
+            let found = supported.nearest_relative(&System::of_fact(fact).unwrap());
+            assert_eq!(found.map(|at| listed[at]), expected, "{fact}");
         }
     }
 

@@ -18,7 +18,7 @@ pub use config::{cloud_config, configured};
 pub use grow::{Wanted, plan_growth};
 pub use identity::{check_blank, check_identity, identify, overwritten};
 pub use report::{AddedDisk, Logical, MissingSupport, Physical, Report, Volume, report_script};
-pub use script::{ClientStep, INSTALL, minimum_script};
+pub use script::{ClientStep, minimum_script};
 pub use section::{Definition, Volumes, check_name, check_path, check_size, place};
 pub use shrink::{Shrink, mount_points, plan_removal, plan_resumption, plan_shrink};
 pub use step::{Refusal, Source, Step};

@@ -10,9 +10,6 @@ use crate::{Source, Step};
 pub(crate) const SNAPSHOT: &str = "muster-shrink";
 /// Followed by `VOLUME.conf`: keeps the NFS server from starting while the volume is not mounted.
 pub(crate) const OFFLINE_PREFIX: &str = "/etc/systemd/system/nfs-server.service.d/muster-shrink-";
-/// For nodes whose provider does not build images.
-pub const INSTALL: &str = "export DEBIAN_FRONTEND=noninteractive; apt-get --quiet update; \
-    apt-get --option=DPkg::Lock::Timeout=600 --assume-yes --quiet --no-install-recommends install lvm2 e2fsprogs";
 
 /// The name of the logical volume of new volumes.
 const LOGICAL: &str = "data";

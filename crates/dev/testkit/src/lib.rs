@@ -39,7 +39,7 @@ pub use servers::http_mock::{HttpMock, Received};
 pub use servers::kubernetes;
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
-pub use ssh_hosts::{SshHosts, TOOLS, UsedHost};
+pub use ssh_hosts::{Imitation, SshHosts, TOOLS, UsedHost};
 pub use stripped::{install_released, program_of_soak, replace_program, stripped};
 pub use traces::Traces;
 pub use wait::{PATIENCE, wait_for};

@@ -6,6 +6,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::hosts::examination::{self, ExaminedHost};
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_operations::this_machine::doctor::{Examination, ExaminedProvider, examine};
@@ -15,14 +16,27 @@ use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Check this machine: what it supports, what is missing with its effects, and how to fix it
+/// Check this machine, or hosts: what it supports, what is missing with its effects, and how to fix it
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Changes nothing. Exits with 1 if a provider cannot create machines here, or if the database of\n\
-                        the state cannot be used.\n\n\
-                        Examples:\n  muster doctor\n  muster doctor --json"
+                        the state cannot be used. With `--hosts`, it exits with 1 if one of them cannot become a node.\n\n\
+                        Examples:\n  muster doctor\n  muster doctor --json\n  muster doctor --hosts 'n[1-4]'"
 )]
-pub(crate) struct Args {}
+pub(crate) struct Args {
+    /// Check these hosts over ssh instead; the report has no secrets, and fits a bug report
+    #[arg(long, value_name = "HOSTS")]
+    hosts: Option<String>,
+}
+
+/// What will and will not work on some hosts.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct HostsResult {
+    version: Version,
+    /// The version of the program.
+    muster: &'static str,
+    hosts: Vec<ExaminedHost>,
+}
 
 /// What this machine supports.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -36,16 +50,39 @@ pub(crate) struct DoctorResult {
 documents! {
     const DOCUMENTS:
     "doctor" => DoctorResult,
+    "doctor-hosts" => HostsResult,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(8)),
     documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Here),
-    run: Run::Command(|args, context| Box::pin(ready(run(&args, context)))),
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-fn run(_: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let Some(list) = args.hosts else { return examine_this_machine(context) };
+    let hosts = examination::examine(&list, context).await?.hosts;
+    let is_usable = hosts.iter().all(|host| host.verdict != Verdict::Bad);
+    if context.printer.is_text() {
+        show_hosts(&hosts, context);
+    } else {
+        context.printer.json(&HostsResult { version: VERSION, muster: env!("CARGO_PKG_VERSION"), hosts })?;
+    }
+    Ok(if is_usable { ExitStatus::DONE } else { ExitStatus::FAILED })
+}
+
+pub(crate) fn show_hosts(hosts: &[ExaminedHost], context: &CommandContext) {
+    context.printer.line(concat!("muster ", env!("CARGO_PKG_VERSION")));
+    for ExaminedHost { host, verdict, findings, .. } in hosts {
+        context.printer.line(&format!("host {host}: {}", conclusion(*verdict)));
+        for finding in findings {
+            show(finding, context);
+        }
+    }
+}
+
+fn examine_this_machine(context: &CommandContext) -> Result<ExitStatus, Failure> {
     let Examination { mut machine, providers, worst } = examine(context)?;
     if context.printer.is_text() {
         context.printer.line("this machine");

@@ -82,12 +82,13 @@ const COMMANDS: [(&str, &str); 62] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 29] = [
+const ELSEWHERE: [&str; 30] = [
     "chaos",
     "chaos-line",
     "data-check",
     "data-ls",
     "desktop",
+    "doctor-hosts",
     "image-build-line",
     "image-import",
     "image-rm",

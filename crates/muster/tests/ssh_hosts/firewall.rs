@@ -93,6 +93,14 @@ fn open_and_close(machines: &Machines, extent: Extent) {
     assert_says(&muster("up --yes"), &["allow TCP 8123", "version 2 was not applied"]);
     assert_eq!(rules(), pair);
 
+    sandbox.write("cluster.yaml", &file.replace("open_firewall", "open_all_ports: true, open_firewall"));
+    assert_says(&muster("up --yes").success(), &["allow TCP 1-65535 and UDP 1-65535 from n-2"]);
+    muster("plan --detailed-exitcode").success();
+    assert!(rules()[0].contains("1:65535") && rules()[2].contains("1-65535"));
+    sandbox.write("cluster.yaml", &file);
+    muster("up --yes").success();
+    assert_eq!(rules(), pair);
+
     // The rules for tunnels stay until the run that removes them has succeeded.
     machines.run("ufw-1", "ufw allow 51820/udp");
     machines.run("zones-1", "firewall-cmd --zone=internal --add-port=51820/udp");

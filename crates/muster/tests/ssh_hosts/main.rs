@@ -26,6 +26,7 @@ mod slurm;
 mod spares;
 mod steps;
 mod stock_linux;
+mod systems;
 mod transfer;
 mod used;
 mod used_hosts;

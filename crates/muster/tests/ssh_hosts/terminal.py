@@ -1,4 +1,4 @@
-"""Runs a command in a terminal, and answers each hidden prompt: terminal.py ANSWER COMMAND..."""
+"""Runs a command in a terminal, and answers each hidden prompt, and each question with yes: terminal.py ANSWER COMMAND..."""
 import os
 import pty
 import sys
@@ -12,6 +12,8 @@ try:
         shown += data
         if shown.endswith(b"(input is hidden): "):
             os.write(terminal, sys.argv[1].encode() + b"\n")
+        elif shown.endswith(b" [y/N] "):
+            os.write(terminal, b"y\n")
 except OSError:  # The command has closed the terminal.
     pass
 sys.stdout.buffer.write(shown)

@@ -40,6 +40,9 @@ pub struct FoundAccess {
     pub keys: Vec<FoundKey>,
     /// Keys in the person's account whose comments name other people.
     pub keys_of_others: Vec<FoundKey>,
+    /// The programs from which sshd also takes keys.
+    #[serde(default)]
+    pub key_commands: BTreeSet<String>,
     /// Files of the configuration with a login for a web server.
     pub logins: Vec<String>,
     pub sessions: Vec<Session>,

@@ -155,6 +155,8 @@ pub struct HostRule {
 
 impl HostRule {
     pub const PROTOCOLS: [&str; 2] = ["tcp", "udp"];
+    /// The `port` of a rule for all ports.
+    pub const ALL_PORTS: u16 = 0;
 }
 
 #[derive(Debug, Clone)]
@@ -163,6 +165,8 @@ pub struct HostFirewall {
     pub address: IpAddr,
     /// `firewalld` or `ufw`, if one of them is active.
     pub program: Option<String>,
+    /// Whether the file lets the other nodes reach all its ports.
+    pub opens_all_ports: bool,
     /// In force now and after a reboot, whoever has added them.
     pub present: BTreeSet<HostRule>,
     /// Ruled out by the administrator.

@@ -26,9 +26,11 @@ impl SshProvider {
         let output = session.run(&format!("{FUNCTIONS}firewall_show {address}")).await.map_err(failed)?;
         let text = output.text().map_err(failed)?;
         let named = |word: &'static str| text.lines().filter_map(move |line| line.strip_prefix(word));
+        let opens_all_ports = crate::settings::read(Some(host)).0.open_all_ports.or(self.owner.settings.open_all_ports);
         Ok(HostFirewall {
             address,
             program: named("program ").next().map(str::to_owned),
+            opens_all_ports: opens_all_ports.unwrap_or(false),
             present: named("present ").filter_map(parse).collect(),
             denied: named("denied ").filter_map(parse).collect(),
             own: named("own ").filter_map(parse).collect(),

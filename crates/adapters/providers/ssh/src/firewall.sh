@@ -1,5 +1,6 @@
 # Adds and removes the cluster's rules in firewalld or ufw. A rule is `SOURCE PROTOCOL PORT`. Each one that is added is first
 # recorded as `KIND ZONE RULE`, and only those are ever removed. KIND is `ufw`, or `runtime` or `permanent` for firewalld.
+# The port 0 stands for all.
 firewall_record=/var/lib/muster-host/firewall
 
 in_sbin() { PATH=$PATH:/usr/sbin:/sbin LC_ALL=C "$@" 9<&-; }
@@ -42,11 +43,11 @@ firewall_list() {
     if [ "$1" = ufw ]; then
         listed=$(in_sbin ufw show added) || return
         traffic='from ([^ ]*) to any port ([0-9]*) proto ([a-z]*)'
-        printf '%s\n' "$listed" | sed -En "s/^ufw (${3:-allow|limit})( log| log-all)? $traffic${4:-( comment .*)?}\$/\\3 \\5 \\4/p"
+        printf '%s\n' "$listed" | sed -En "s/ port 1:65535 / port 0 /; s/^ufw (${3:-allow|limit})( log| log-all)? $traffic${4:-( comment .*)?}\$/\\3 \\5 \\4/p"
     elif [ "$1" = permanent ] || [ -n "$firewalld_runs" ]; then
         listed=$(firewalld_call "$1" --zone="$2" --list-rich-rules) || return
         printf '%s\n' "$listed" |
-            sed -n 's/^rule family="[^"]*" source address="\([^"]*\)" port port="\([0-9]*\)" protocol="\([a-z]*\)" accept$/\1 \3 \2/p'
+            sed -n 's/port="1-65535"/port="0"/; s/^rule family="[^"]*" source address="\([^"]*\)" port port="\([0-9]*\)" protocol="\([a-z]*\)" accept$/\1 \3 \2/p'
     fi
 }
 
@@ -57,6 +58,7 @@ firewall_edit() (
     while read -r from protocol port; do
         [ -n "$port" ] || continue
         case $from in *:*) family=ipv6 ;; *) family=ipv4 ;; esac
+        case $kind,$port in ufw,0) port=1:65535 ;; *,0) port=1-65535 ;; esac
         case $kind-$verb in
         ufw-add) in_sbin ufw allow from "$from" to any port "$port" proto "$protocol" comment muster </dev/null || exit ;;
         ufw-remove) in_sbin ufw delete allow from "$from" to any port "$port" proto "$protocol" </dev/null || exit ;;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use muster_provider::{MachineBatch, ProviderError};
 use muster_ssh::install::Programs;
-use muster_ssh::{Problem, Session, SshError, Target};
+use muster_ssh::{CLOCK_MAX, Problem, Session, SshError, Target};
 use muster_types::host_facts::{self, Examined, HostFacts as _, PackageManager};
 use muster_types::shell::quote;
 
@@ -30,9 +30,6 @@ for name in $wanted; do
   { grep -A3 -xF "Package: $name" /var/lib/dpkg/status | grep -q '^Status:.* installed$' || grep -qxF "P:$name" /lib/apk/db/installed ||
     rpm --query --quiet --whatprovides "$name"; } 2>/dev/null || echo "$name"
 done"#;
-
-/// The maximum difference to this machine's clock. Certificates allow for an hour between two nodes.
-const CLOCK_MAX: Duration = Duration::from_mins(20);
 
 /// A host that cannot become a node.
 pub(crate) struct Refused {

@@ -30,6 +30,12 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
             "The network or interface in which the nodes reach each other",
         ),
         Setting::new("open_firewall", Flag, "true", "Whether Muster lets the nodes through firewalld or ufw"),
+        Setting::new(
+            "open_all_ports",
+            Flag,
+            "true",
+            "Whether `open_firewall` lets the nodes reach all ports of each other",
+        ),
         Setting::new("keep_files", Flag, "true", "Whether a host that leaves keeps the files that Muster has written"),
         Setting::new("reboot", Flag, "true", "Whether healing may reboot hosts whose agent does not answer"),
     ],
@@ -59,6 +65,7 @@ pub(crate) struct Settings {
     pub(crate) reboot: bool,
     /// Whether the ports of the cluster are opened for its nodes in firewalld or ufw.
     pub(crate) open_firewall: Option<bool>,
+    pub(crate) open_all_ports: Option<bool>,
 }
 
 impl Settings {
@@ -108,6 +115,7 @@ fn read_block(block: &Tree, out: &mut Findings) -> Option<Settings> {
         keep_files: map.optional("keep_files", out).unwrap_or(false),
         reboot: map.optional("reboot", out).unwrap_or(false),
         open_firewall: map.optional("open_firewall", out),
+        open_all_ports: map.optional("open_all_ports", out),
     };
     if let Some(tree) = map.get("config").filter(|_| settings.config.as_deref().is_some_and(|path| !is_anchored(path)))
     {

@@ -11,6 +11,8 @@ mod ignore;
 mod recipe_folder;
 mod results;
 mod snapshot;
+mod spare_hosts;
+mod unit_restarts;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -42,6 +44,7 @@ use change_scenarios::Changes;
 pub use finding::{Code, Finding};
 use ignore::IgnoreList;
 pub use results::{RecipeTestResult, ScenarioResult};
+use spare_hosts::SpareHosts;
 
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -49,8 +52,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LINES_MAX: usize = 30;
 
 /// In the order in which they run.
-const SCENARIOS: [Scenario; 11] = [
+const SCENARIOS: [Scenario; 12] = [
     Scenario::Create,
+    Scenario::Units,
     Scenario::Scale,
     Scenario::Crash,
     Scenario::Replace,
@@ -74,6 +78,10 @@ pub struct RecipeTest {
     pub image: Option<String>,
     /// Leave the cluster running.
     pub keep: bool,
+    /// Spare hosts that take the place of sandbox nodes.
+    pub hosts: Option<String>,
+    /// Lists that must name all of them.
+    pub allow_destroy: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -95,6 +103,8 @@ pub enum Scenario {
     Stopped,
     /// Apply the recipe to nodes that have its software with other data, which must be refused
     Foreign,
+    /// Restart each unit of the recipe while work runs, as an update of a library does; only on request
+    Units,
     /// Set the values of `edits` and take them back, with work running; only on request
     Edit,
     /// Take the recipe off its groups, and put it back; only on request
@@ -120,6 +130,7 @@ struct Trial<'a> {
     groups: &'a [GroupSpec],
     /// The first node of each group for which the recipe declares data.
     with_data: &'a [DesiredNode],
+    spares: Option<&'a SpareHosts>,
     program: PathBuf,
     /// The process id and start time of each command.
     started: Rc<RefCell<Vec<(u32, u64)>>>,
@@ -148,6 +159,11 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
             "remove that: tests run on sandbox nodes",
         ));
     }
+    let spares = Box::pin(SpareHosts::prepare(request, &compiled.spec.groups, context)).await?;
+    if let Some(spares) = &spares {
+        plan.cluster = spares.place(&plan.cluster, &compiled.spec.groups);
+        fs_err::write(&file, cluster_file(&cluster, &plan.cluster))?;
+    }
     let (file, program) = (file.display().to_string(), std::env::current_exe()?);
     let mut with_data = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     let is_own = |data: &DeclaredData| data.key.split('/').next() == Some(&request.name);
@@ -164,22 +180,16 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         file,
         groups: &compiled.spec.groups,
         with_data: &with_data,
+        spares: spares.as_ref(),
         program,
         started: Rc::default(),
     };
     let interrupt = context.reporter.interrupt("Stopping the test.".to_owned())?;
     let (mut results, cas) = (Vec::new(), cas::create_missing(&compiled, context)?);
-    let is_selected = |scenario: &&Scenario| match scenario {
-        Scenario::Create => true,
-        Scenario::Stopped if with_data.iter().all(|node| !node.keep) => false,
-        Scenario::Foreign if with_data.is_empty() => false,
-        Scenario::Edit | Scenario::Remove => request.only.contains(scenario),
-        Scenario::Upgrade => request.from.is_some(),
-        _ => request.only.is_empty() || request.only.contains(scenario),
-    };
-    for &scenario in SCENARIOS.iter().filter(is_selected) {
+    for &scenario in SCENARIOS.iter().filter(|scenario| is_selected(**scenario, request, &with_data)) {
         let begun = Instant::now();
-        let follows_create = results.len() == 1;
+        // Hosts cannot be made new.
+        let follows_create = results.len() == 1 || spares.is_some();
         let playing = Box::pin(trial.play(scenario, follows_create));
         let Some(findings) = interrupt.token.run_until_cancelled(playing).await else { break };
 
@@ -191,7 +201,7 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         }
     }
     // The entries are written for the images of the test, and another system has other units.
-    if request.image.is_none() {
+    if request.image.is_none() && spares.is_none() {
         trial.report_unused_ignore(&mut results);
     }
     trial.clean_up(request.keep, &cas).await;
@@ -204,8 +214,20 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         passed,
         scenarios: results,
         unmatched_ignore: ignore.unmatched(),
+        hosts: spares.map(|spares| spares.0.hosts).unwrap_or_default(),
         status,
     })
+}
+
+fn is_selected(scenario: Scenario, request: &RecipeTest, with_data: &[DesiredNode]) -> bool {
+    match scenario {
+        Scenario::Create => true,
+        Scenario::Stopped if with_data.iter().all(|node| !node.keep) => false,
+        Scenario::Foreign if with_data.is_empty() => false,
+        Scenario::Units | Scenario::Edit | Scenario::Remove => request.only.contains(&scenario),
+        Scenario::Upgrade => request.from.is_some(),
+        _ => request.only.is_empty() && request.hosts.is_none() || request.only.contains(&scenario),
+    }
 }
 
 /// A scenario that was asked for must not pass because it has nothing to do.
@@ -223,7 +245,9 @@ fn check_request(request: &RecipeTest, plan: &TestPlan) -> Result<(), Failure> {
 
 fn cluster_file(name: &str, cluster: &Tree) -> String {
     let span = cluster.span;
-    let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(DEFAULT_PROVIDER, span))];
+    let is_on_hosts = cluster.get("ssh").is_some_and(|settings| settings.get("open_all_ports").is_some());
+    let provider = if is_on_hosts { "ssh" } else { DEFAULT_PROVIDER };
+    let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(provider, span))];
     let defaults = Tree::map([("edition", Tree::plain(muster_spec::LATEST_EDITION.to_string(), span))], span);
     emit(&defaults.merged(cluster).merged(&Tree::map(own, span)))
 }
@@ -248,6 +272,7 @@ impl Trial<'_> {
         let playing = async {
             match scenario {
                 Scenario::Create => self.create().await?,
+                Scenario::Units => Box::pin(self.restart_units()).await?,
                 Scenario::Scale => self.scale().await?,
                 Scenario::Crash => self.crash().await?,
                 Scenario::Replace => self.replace().await?,
@@ -296,7 +321,11 @@ impl Trial<'_> {
     }
 
     async fn create(&self) -> Step {
-        self.muster(&["up", &self.file]).await?;
+        // The user has allowed that for the hosts, which may have the data of an earlier test.
+        let groups = self.groups.iter().filter(|_| self.spares.is_some());
+        let allowed: Vec<String> = groups.map(|group| format!("--allow-destroy=@{}", group.name)).collect();
+        let args: Vec<&str> = ["up", &self.file].into_iter().chain(allowed.iter().map(String::as_str)).collect();
+        self.muster(&args).await?;
         self.eventually(&self.plan.write).await?;
         self.verify().await
     }
@@ -431,6 +460,7 @@ impl Trial<'_> {
     fn command(&self, args: &[impl AsRef<OsStr>]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(["--direct", "--yes", "--context=local", "--cluster", &self.cluster]).args(args);
+        command.envs(self.spares.into_iter().flat_map(SpareHosts::variables));
         // Ctrl-C reaches only this process, which then removes the cluster.
         command.arg0("muster").env_remove("MUSTER_PROFILE").stdin(Stdio::null()).process_group(0).kill_on_drop(true);
         command

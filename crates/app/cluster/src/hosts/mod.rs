@@ -1,5 +1,6 @@
 //! The steps of commands that only clusters of existing machines need: passwords, spares, and what remains on hosts.
 
+pub mod examination;
 pub mod invited;
 pub(crate) mod recognition;
 
@@ -69,6 +70,12 @@ impl Hosts<'_> {
             has_asked = true;
         }
         Ok(has_asked)
+    }
+
+    fn is_examined_over_ssh(&self, host: &MachineBatch) -> bool {
+        self.reporter.is_interactive()
+            && (matches!(self.provider.node_on(host), Ok(None))
+                || host.settings.as_ref().is_some_and(|host| self.provider.opens_firewall(host)))
     }
 
     /// Warns of hosts on which a plan would fail.
@@ -239,6 +246,16 @@ pub(crate) async fn plan(
     let Some(hosts) = hosts else { return Ok(engine.plan_with(compiled, overrides).await?) };
     hosts.describe(compiled);
     hosts.read_data().await?;
+    // Checks and surveys log in to new hosts, and to those whose firewall Muster changes.
+    let selected = compiled
+        .hosts()
+        .into_iter()
+        .filter(|host| host.node.as_ref().is_some_and(|node| engine.policy().asks_for(node)));
+    let examined: Vec<MachineBatch> =
+        selected.map(|host| host.machine).filter(|host| hosts.is_examined_over_ssh(host)).collect();
+    if !examined.is_empty() {
+        hosts.ask_password(&examined, &[]).await?;
+    }
     let planning = Box::pin(engine.plan_with(compiled, overrides));
     let plan = hosts.announced("waiting for the hosts to report their state", planning).await?;
     let nodes = needing_login(&plan);

@@ -130,6 +130,13 @@ impl ClusterAccess {
                     remaining.push(item("session", account, &format!("{unknown}, and `--all-sessions` closes it")));
                 }
             }
+            for program in &found.key_commands {
+                remaining.push(item(
+                    "key",
+                    program,
+                    "sshd also takes keys from this program; remove them at its source",
+                ));
+            }
             if !found.jobs.is_empty() {
                 let detail = format!(
                     "{} in Slurm, which still start and run; `scancel --user {name}` ends them",

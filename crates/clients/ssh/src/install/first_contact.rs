@@ -1,7 +1,9 @@
 //! Logs in to a host that accepts only a password, and installs the user's public key there.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Instant;
 
 use muster_types::Redacted;
 use muster_types::shell::quote;
@@ -27,6 +29,8 @@ pub(crate) struct Passwords {
     pub(crate) password: Option<Redacted<String>>,
     /// Not tried again, because hosts lock accounts after a few attempts.
     pub(crate) refused_by: Vec<Target>,
+    /// The hosts that have refused all keys and would take a password, with the time and the error.
+    pub(crate) wanted_by: HashMap<Target, (Instant, SshError)>,
 }
 
 #[derive(Debug, Clone)]

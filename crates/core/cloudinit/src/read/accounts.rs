@@ -158,14 +158,6 @@ fn password_login(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
     Some(Draft::converge("ssh_pwauth", kind))
 }
 
-/// sshd reads its keys and settings at startup, which may have been before they were written. A starting sshd may have read
-/// the old ones too, so it is restarted. An inactive or missing one, or one not managed by systemd, needs no reload. A
-/// reload validates the new settings before it drops the old ones.
-const SSH_RELOAD: &str = "[ -d /run/systemd/system ] || exit 0\nfor unit in ssh sshd; do\n  \
-                          systemctl cat $unit >/dev/null 2>&1 || continue\n  \
-                          if systemctl --quiet is-active $unit; then exec systemctl reload $unit; fi\n  \
-                          exec systemctl try-restart $unit\ndone";
-
 /// Makes sshd load the files that earlier steps may have written for it.
 pub(crate) fn ssh_reload(before: &[Draft]) -> Option<Draft> {
     let is_ssh = |draft: &&Draft| draft.name == "ssh_pwauth" || draft.name.starts_with("ssh_keys[");
@@ -178,7 +170,7 @@ pub(crate) fn ssh_reload(before: &[Draft]) -> Option<Draft> {
     let kind = Reload {
         installed: Vec::new(),
         files: files.into_iter().collect(),
-        text: SSH_RELOAD.to_owned(),
+        text: crate::host::RELEASED_SSHD_RELOAD.to_owned(),
         timeout: None,
         watched: Vec::new(),
         runs_on_removal: false,

@@ -13,8 +13,13 @@ pub(crate) const START_SYSTEMD: &str = include_str!("start_systemd.sh");
 /// Builds Debian 12 with these packages, and returns its folders as the `lowerdir` of an overlay. The first build needs the
 /// network of this machine. The sandbox must have the shared images.
 pub(crate) fn layers(sandbox: &Sandbox, packages: &str) -> String {
+    layers_of("debian-12", sandbox, packages)
+}
+
+/// The same for another image.
+pub(crate) fn layers_of(image: &str, sandbox: &Sandbox, packages: &str) -> String {
     let layers = [&["--with", packages][..], &[]].map(|packages| {
-        let build = sandbox.start(&[&["image", "build", "debian-12", "--json"], packages].concat());
+        let build = sandbox.start(&[&["image", "build", image, "--json"], packages].concat());
         let built = build.wait_within(Duration::from_mins(20)).success().json();
         let id = built["images"][0]["id"].as_str().expect("an image has an id");
         format!("{}/images/layers/{id}/root", crate::images().display())

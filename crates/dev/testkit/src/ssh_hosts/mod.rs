@@ -1,5 +1,6 @@
 //! Hosts with a real sshd, in a network of their own: some on the owner's side, some behind a jump host.
 
+mod imitation;
 mod intranet;
 mod used;
 
@@ -8,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
+pub use self::imitation::Imitation;
 pub use self::used::UsedHost;
 use crate::network::Network;
 use crate::{Inside, PATIENCE, Repository, debian, require_networks, skipped, wait_for};

@@ -31,16 +31,22 @@ impl SshHosts {
     pub fn used(count: u8, program: &Path) -> Self {
         static LAYERS: OnceLock<String> = OnceLock::new();
 
+        let build = || debian::layers(&Sandbox::new(program).with_images(), PACKAGES);
+        Self::with_system(count, program, || LAYERS.get_or_init(build).clone(), "")
+    }
+
+    /// `traits` is a script that changes the system before its first boot.
+    pub(super) fn with_system(count: u8, program: &Path, layers: impl FnOnce() -> String, traits: &str) -> Self {
         require_networks();
         let folder = new_folder(Some(program));
         let cgroup = debian::cgroup_for(folder.path());
         if !Path::new("/dev/loop-control").exists() || !cgroup.with_file_name("cgroup.controllers").exists() {
             skipped("used hosts need loop devices and cgroup v2");
         }
-        let layers = LAYERS.get_or_init(|| debian::layers(&Sandbox::new(program).with_images(), PACKAGES));
 
         let write = |name: &str, text: &str| fs_err::write(folder.path().join(name), text).expect(WRITABLE);
-        write("layers", layers);
+        write("layers", &layers());
+        write("traits", traits);
         write("cgroup", &cgroup.to_string_lossy());
         write("used_host.sh", HOST);
         write("start_systemd.sh", debian::START_SYSTEMD);

@@ -39,6 +39,7 @@ add_data_disk() {
     setsid --fork sleep infinity <"$device" >/dev/null 2>&1
     losetup --detach "$device"
     cp -a "$device" "$devices/sdb"
+    if [ -e /dev/fuse ]; then cp -a /dev/fuse "$devices"; fi
 }
 
 # Prints the id of the host's first process, and fails if the host is off.

@@ -38,9 +38,9 @@ echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
 chmod 440 /etc/sudoers.d/admin
 
 # The drop-in belongs to sandbox nodes. The default key exchange takes ten times the processor time.
-rm -r /etc/systemd/system/ssh.service.d /usr/lib/muster
+rm -rf /etc/systemd/system/ssh.service.d /usr/lib/muster
 echo 'KexAlgorithms curve25519-sha256' >/etc/ssh/sshd_config.d/speed.conf
-sed -i 's/^worker_processes .*/worker_processes 1;/' /etc/nginx/nginx.conf
+[ ! -e /etc/nginx ] || sed -i 's/^worker_processes .*/worker_processes 1;/' /etc/nginx/nginx.conf
 echo 'deb [trusted=yes] file:/run/repository bookworm main' >/etc/apt/sources.list
 
 mkdir /data
@@ -64,6 +64,10 @@ systemctl --quiet --root=/ mask ldconfig.service getty.target systemd-journald-a
     dpkg-db-backup.timer exim4-base.timer logrotate.timer
 rm -f /etc/cron.d/* /etc/cron.daily/* /usr/sbin/sendmail
 SYSTEM
+if [ -s traits ]; then
+    unshare --mount sh -ec 'mount -t proc -o ro proc memory/root/proc; mount --rbind /dev memory/root/dev
+        env -i PATH=/usr/sbin:/usr/bin HOME=/root SYSTEMCTL_SKIP_SYSV=1 chroot memory/root sh -euc "$(cat traits)"'
+fi
 umount memory/root
 
 : >ready

@@ -232,6 +232,19 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("--workspace --test recipes", &["debian_13"])),
     },
     Soak {
+        name: "systems",
+        what: "On [imitations](guides/testing.md#imitations) of Ubuntu, Rocky Linux and a hardened host, follows the guides \
+               to existing machines, Slurm and the baseline, with a password for sudo. On that of Ubuntu 24.04, restarts \
+               each unit of four recipes while work runs. On virtual machines with the kernel's NFS, updates libc with \
+               automatic restarts under a job.",
+        sources: &[PROGRAM, HOSTS, VMS, RECIPES, &["crates/muster/tests/local"]],
+        work: Work::Tests(
+            Tests::new("--workspace --test ssh_hosts --test local", &["systems::", "library_update::"])
+                .at_once(2)
+                .with_vms(),
+        ),
+    },
+    Soak {
         name: "stock-linux",
         what: "Boots Debian 13 in QEMU, with only cgroup v2, swap and logind. In log-ins through `ssh`, an ordinary \
                user runs the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, \
@@ -267,8 +280,11 @@ pub const SOAKS: &[Soak] = &[
                and UEFI.",
         sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "recipes/slurm", "docs/guides/qemu.md"]],
         work: Work::Tests(
-            Tests::new("--workspace --test local", &["qemu::", "--skip", "volumes::", "--skip", "::research_"])
-                .with_vms(),
+            Tests::new(
+                "--workspace --test local",
+                &["qemu::", "--skip", "volumes::", "--skip", "::research_", "--skip", "library_update::"],
+            )
+            .with_vms(),
         ),
     },
     Soak {

@@ -17,7 +17,8 @@ use muster_console::output::table::table;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster recipe test nfs\n  muster recipe test mine --only create --keep\n  \
                         muster recipe test mine --only scale,replace\n  \
-                        muster recipe test mine --only edit,remove,upgrade --from old/mine\n\n\
+                        muster recipe test mine --only edit,remove,upgrade --from old/mine\n  \
+                        muster recipe test slurm --only units --hosts 'n[1-4]' --allow-destroy 'n[1-4]'\n\n\
                         Exits with 0 if all scenarios pass, else with 1.")]
 pub(super) struct Args {
     /// A built-in recipe, or one in the folder `recipes`
@@ -31,6 +32,12 @@ pub(super) struct Args {
     /// Give all groups this image, such as debian-13
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
+    /// Run on these spare hosts instead of sandbox nodes; only the scenarios create, units and edit can
+    #[arg(long, value_name = "HOSTS", conflicts_with_all = ["image", "from"])]
+    hosts: Option<String>,
+    /// The same hosts again, since the test may overwrite their software and data
+    #[arg(long, value_name = "HOSTS", requires = "hosts")]
+    allow_destroy: Vec<String>,
     /// Leave the cluster running, for inspection
     #[arg(long)]
     keep: bool,
@@ -54,6 +61,8 @@ enum ScenarioArg {
     Stopped,
     /// Apply the recipe to nodes that have its software with other data, which must be refused
     Foreign,
+    /// Restart each unit of the recipe while work runs, as an update of a library does; only on request
+    Units,
     /// Set the values of `edits` and take them back, with work running; only on request
     Edit,
     /// Take the recipe off its groups, and put it back; only on request
@@ -73,6 +82,7 @@ impl From<ScenarioArg> for Scenario {
             ScenarioArg::Interrupt => Self::Interrupt,
             ScenarioArg::Stopped => Self::Stopped,
             ScenarioArg::Foreign => Self::Foreign,
+            ScenarioArg::Units => Self::Units,
             ScenarioArg::Edit => Self::Edit,
             ScenarioArg::Remove => Self::Remove,
             ScenarioArg::Upgrade => Self::Upgrade,
@@ -88,6 +98,8 @@ pub(super) async fn run(args: &Args, context: &CommandContext) -> Result<ExitSta
         from: args.from.clone(),
         image: args.image.clone(),
         keep: args.keep,
+        hosts: args.hosts.clone(),
+        allow_destroy: args.allow_destroy.clone(),
     };
     let result = test::run(&request, context).await?;
     report(&result, context)?;
@@ -98,6 +110,10 @@ fn report(document: &RecipeTestResult, context: &CommandContext) -> Result<(), F
     let printer = &context.printer;
     if !printer.is_text() {
         return printer.json(document);
+    }
+    if !document.hosts.is_empty() {
+        crate::commands::doctor::show_hosts(&document.hosts, context);
+        printer.line("");
     }
     let rows = document.scenarios.iter().map(|result| {
         let verdict = if result.failure.is_none() { "passed" } else { "failed" };

@@ -3,6 +3,7 @@
 mod clusters;
 mod contract;
 mod debian;
+mod library_update;
 mod refusals;
 mod volumes;
 

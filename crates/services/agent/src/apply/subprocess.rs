@@ -63,7 +63,7 @@ impl StepLog {
 pub(super) fn command(program: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments).env_clear().env("PATH", SEARCH_PATH).env("HOME", "/root").env("LANG", "C.UTF-8");
-    command.current_dir("/").stdin(Stdio::null());
+    command.envs([muster_cloudinit::host::NO_RESTARTS]).current_dir("/").stdin(Stdio::null());
     command
 }
 

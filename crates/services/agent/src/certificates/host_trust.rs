@@ -45,7 +45,8 @@ pub(super) fn overridden(root: &Path, path: &str) -> Option<String> {
     let own = Path::new(path).join("sshd.conf");
     settings.iter().find(|setting| setting.file == own && !setting.is_conditional)?;
 
-    let answer = Command::new("/usr/sbin/sshd").arg("-T").stdin(Stdio::null()).output().ok();
+    let script = muster_cloudinit::host::script("sshd_settings");
+    let answer = Command::new("/bin/sh").args(["-c", &script]).stdin(Stdio::null()).output().ok();
     let answer = answer.map(|answer| String::from_utf8_lossy(&answer.stdout).into_owned()).unwrap_or_default();
     [REVOCATIONS, AUTHORITIES].into_iter().find_map(|(keyword, name)| {
         let first = settings.iter().find(|setting| setting.keyword == keyword && !setting.is_conditional)?;

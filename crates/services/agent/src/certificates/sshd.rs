@@ -7,10 +7,11 @@ use super::files;
 
 pub(super) const REVOKED_KEYS: &str = "revoked_keys";
 const SETTINGS: &str = "etc/ssh";
-/// Makes a running sshd read its settings again, however it was started. Invalid settings would end it. It ignores further
-/// reloads while it starts, hence the pause.
-pub(super) const RELOAD: &str = "pid=$(cat /run/sshd.pid) && grep -qx sshd /proc/$pid/comm && \
-                                 PATH=$PATH:/usr/sbin sshd -t && kill -HUP $pid && sleep 1";
+
+/// sshd ignores further reloads while it starts, hence the pause.
+pub(super) fn reload_script() -> String {
+    muster_cloudinit::host::script("sshd_apply reload && sleep 1")
+}
 
 /// Whether the folder has a revocation list that the agent maintains.
 pub(super) fn has_list(folder: &Path) -> bool {

@@ -346,7 +346,7 @@ impl CertificateStore {
 
 /// The reloads, after that of sshd if one of these folders has lost its revocation list.
 fn after_sshd(had_list: &[PathBuf], reloads: BTreeSet<String>) -> Vec<String> {
-    let first = had_list.iter().any(|folder| !sshd::has_list(folder)).then(|| sshd::RELOAD.to_owned());
+    let first = had_list.iter().any(|folder| !sshd::has_list(folder)).then(sshd::reload_script);
     first.into_iter().chain(reloads).collect()
 }
 

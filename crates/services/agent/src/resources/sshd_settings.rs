@@ -47,7 +47,8 @@ fn words(text: &str) -> Vec<String> {
     words.take_while(|word| !word.starts_with('#')).map(str::to_owned).collect()
 }
 
-fn expand(root: &Path, pattern: &str) -> Vec<PathBuf> {
+/// The paths that a pattern with `*` and `?` stands for.
+pub(crate) fn expand(root: &Path, pattern: &str) -> Vec<PathBuf> {
     let mut paths = vec![if pattern.starts_with('/') { root.to_owned() } else { root.join(FOLDER) }];
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
         if !part.contains(['*', '?']) {

@@ -53,7 +53,7 @@ pub(crate) async fn find(access: Access<'_>, hook: &Hook) -> Result<Option<Strin
 {{ {{ errors=$(sh -ec {} 2>&1 >&3 </dev/null) || echo "unknown data (its check has failed: $(echo "$errors" | tail -n 1))"; }} 3>&1; }} |
   grep . | head -n {} | cut -c -200
 echo {END}"#,
-        quote(&hook.command),
+        quote(&muster_cloudinit::host::script(&hook.command)),
         SHOWN_MAX + 1
     );
     let answer = async {

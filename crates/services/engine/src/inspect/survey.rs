@@ -79,7 +79,7 @@ impl Surveyor<'_> {
         let script = script.map_err(|diagnostics| EngineError::Render { node: name.clone(), diagnostics })?;
         let script = format!(
             r#"PATH={SEARCH_PATH} sh -ec {} </dev/null && echo "{END}" && {{ {}; }}"#,
-            quote(&script),
+            quote(&muster_cloudinit::host::script(&script)),
             host_facts::script()
         );
         let has_agent = record.is_some() && self.reports.replies.get(name).is_some_and(Result::is_ok);

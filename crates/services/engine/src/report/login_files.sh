@@ -25,15 +25,12 @@ remaining() {
     fi
 }
 
-# USER NAME: fails if sshd cannot tell.
-sshd_setting() { sshd -T -C "user=$1,host=localhost,addr=127.0.0.1" 2>/dev/null | sed -n "s/^$2 //p" | grep .; }
-
 # USER. Clients know a host by the first of these types that it has.
 lost_sshd_files() {
     if [ -f /etc/ssh/sshd_config ] && is_among /etc/ssh/sshd_config "$absent_paths"; then
         echo 'sshd needs /etc/ssh/sshd_config'
     fi
-    host_keys=$(sshd_setting "$1" hostkey || ls /etc/ssh/*host*_key 2>/dev/null)
+    host_keys=$(sshd_settings_of "$1" 2>/dev/null | sed -n 's/^hostkey //p' | grep . || ls /etc/ssh/*host*_key 2>/dev/null)
     for type in ed25519 ecdsa _rsa ''; do
         for path in $host_keys; do
             [ -f "$path" ] || continue
@@ -49,8 +46,7 @@ lists_key() { grep '^[[:space:]]*[^#[:space:]]' | grep -qF -e "$1"; }
 # USER KEY IS_LISTED PATHS: the new configuration may list the key for the account, and writes it to these paths.
 lost_key_files() {
     home=$(field passwd "$1" 6)
-    patterns=$(sshd_setting "$1" authorizedkeysfile || echo .ssh/authorized_keys .ssh/authorized_keys2)
-    paths=$(echo "$patterns" | tr ' ' '\n' | sed "s|%h|$home|g; s|%u|$1|g; s|%U|$(id -u "$1")|g; s|^[^/]|$home/&|")
+    paths=$(sshd_settings_of "$1" 2>/dev/null | sshd_key_files "$1")
     # If no file has the key, any other may be the one that is used.
     key=''
     for path in $paths; do

@@ -9,7 +9,7 @@ const FUNCTIONS: &str = include_str!("system_diff.sh");
 
 /// A script that prints a line for each difference: a path, a tab, and a text.
 pub(super) fn script(calls: &[String], is_existing_host: bool) -> String {
-    format!("{}existing={is_existing_host}\n{FUNCTIONS}{}\nexit 0", host_facts::shell_variables(), calls.join("\n"))
+    muster_cloudinit::host::script(&format!("existing={is_existing_host}\n{FUNCTIONS}{}\nexit 0", calls.join("\n")))
 }
 
 /// A script that prints only the texts of the differences that an agent would refuse.
@@ -49,7 +49,7 @@ pub(super) fn calls(step: &Step, applied: &[Step], is_checked: bool) -> Vec<Stri
                 .collect()
         }
         StepKind::Upgrade(_) if is_new(step, applied) => {
-            vec![call(["say", "/var/lib/dpkg/status", "all packages are upgraded"])]
+            vec![call(["of_packages", "all packages are upgraded"])]
         }
         StepKind::Folder(folder) => vec![of_attributes(&folder.0, "new folder")],
         StepKind::Attributes(attributes) => vec![of_attributes(attributes, "is missing")],

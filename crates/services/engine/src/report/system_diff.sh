@@ -154,15 +154,16 @@ time_zone() {
 
 host_name() { [ "$(uname -n)" = "$1" ] || say /etc/hostname "the host name changes from $(uname -n) to $1"; }
 
+of_packages() { if [ "${package_manager?}" = apt-get ]; then say /var/lib/dpkg/status "$1"; else say /var/lib/rpm "$1"; fi; }
+
 # NAME PATTERN
 package() {
-    old=$(dpkg-query -W -f '${db:Status-Status} ${Version}\n' "${1%%/*}" 2>/dev/null | sed -n 's/^installed //p')
-    if [ "${package_manager?}" != apt-get ]; then old=$(rpm --query --queryformat '%{VERSION}' --whatprovides "$1" 2>/dev/null) || old=; fi
+    old=$(package_version "${1%%/*}")
     # shellcheck disable=SC2254
     case $old in
-    '') say /var/lib/dpkg/status "new package $1" ;;
+    '') of_packages "new package $1" ;;
     $2) ;;
-    *) say /var/lib/dpkg/status "the package $1 changes from version $old to $2" ;;
+    *) of_packages "the package $1 changes from version $old to $2" ;;
     esac
 }
 

@@ -23,7 +23,7 @@ pub const SESSIONS_SCRIPT: &str = include_str!("sessions.sh");
 
 /// A shell script. With the argument `list`, it prints the packages that have an update.
 pub fn update_script() -> String {
-    host_facts::shell_variables() + include_str!("update.sh")
+    muster_cloudinit::host::script(include_str!("update.sh"))
 }
 
 /// Gives the nodes that an earlier update may have broken the first stages, so that their failure spares the others.

@@ -2,7 +2,7 @@
 # `kept NAME` stands for one that is not updated. No package is removed, and changed configuration files are kept.
 # `old NAME` is a unit or program that runs code which was replaced on the disk; the argument `old` prints only those.
 set -eu
-# Facts about the host, which the caller has set.
+# Facts about the host, which the caller has set, along with the functions for packages.
 package_manager=${package_manager?} has_systemd=${has_systemd:?}
 export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"
 
@@ -20,30 +20,20 @@ old_code() {
     done 2>/dev/null | sort -u | sed 's/^/old /'
 }
 
-# apt does not wait for the lock of its lists, which the daily run may have.
-fetch_lists() {
-    for _ in $(seq 300); do
-        errors=$($apt --option APT::Update::Error-Mode=any update 2>&1 >/dev/null) && return
-        case $errors in *'Could not get lock'*) sleep 2 ;; *) break ;; esac
-    done
-    fail "$errors"
-}
-
 if [ -e /etc/systemd/system/muster-state.service ]; then
     fail "it runs from memory: build its image with \`muster image build --refresh\`, run \`muster up\`, and reboot it"
 elif [ "$package_manager" = apt-get ]; then
-    apt='apt-get --quiet --option DPkg::Lock::Timeout=600'
-    install="export DEBIAN_FRONTEND=noninteractive; dpkg --force-confold --configure --pending
-        $apt --yes --with-new-pkgs --option Dpkg::Options::=--force-confold upgrade"
+    apt=$(package_command)
+    install="${apt_environment:?} dpkg --force-confold --configure --pending; $apt --with-new-pkgs upgrade"
     list() {
-        fetch_lists
+        packages_refresh
         pending=$($apt --simulate --with-new-pkgs upgrade)
         echo "$pending" | awk '$1 == "Inst" || $1 == "Conf" { if (!seen[$2]++) print $2 }
             !/^ / { is_kept = /kept back:$/; next }
             is_kept { for (at = 1; at <= NF; at++) print "kept " $at }'
     }
 elif [ "$package_manager" = dnf ]; then
-    install='dnf --assumeyes upgrade'
+    install="$(package_command) upgrade"
     list() {
         pending=$(dnf --quiet --refresh check-update) || [ $? = 100 ]
         echo "$pending" | awk '/^Obsoleting/ { exit } /^[^ ]+\.[^ ]+( |$)/ { print $1 }'

@@ -44,6 +44,16 @@ pub(super) fn without_groups(cluster: &Tree) -> Tree {
     Tree::map([("groups", Tree::map([("never-created", group)], span))], span)
 }
 
+/// Puts a group on these hosts.
+pub(super) fn set_hosts(cluster: &mut Tree, group: &str, hosts: Vec<Tree>) {
+    let span = cluster.span;
+    let Some(group) = entry(cluster, "groups").and_then(|groups| entry(groups, group)) else { return };
+    for key in ["count", "image", "size"] {
+        replace(group, key, &Tree::null(span));
+    }
+    *group = group.merged(&Tree::map([("hosts", Tree::seq(hosts, span))], span));
+}
+
 fn groups_with<'a>(cluster: &'a mut Tree, recipe: &Recipe) -> Vec<&'a mut Tree> {
     let Some(Tree { node: Node::Map(groups), .. }) = entry(cluster, "groups") else { return Vec::new() };
     let groups = groups.iter_mut().map(|(_, group)| group);

@@ -2,6 +2,7 @@
 
 use muster_app::document::{Document, Version};
 use muster_app::exit::ExitStatus;
+use muster_cluster::hosts::examination::ExaminedHost;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -20,6 +21,9 @@ pub struct RecipeTestResult {
     /// The entries of `ignore` that these scenarios did not need; others may need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmatched_ignore: Vec<String>,
+    /// What was found on the spare hosts before the test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<ExaminedHost>,
     #[serde(skip)]
     pub status: ExitStatus,
 }

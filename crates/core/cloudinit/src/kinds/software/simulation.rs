@@ -30,6 +30,9 @@ pub fn parse(output: &str) -> Vec<Consequence> {
         let (package, effect) = match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["removes", package] => (package, REMOVED.to_owned()),
             ["downgrades", package, old, new] => (package, format!("it is downgraded from {old} to {new}")),
+            ["restarts", package, unit] => {
+                (package, format!("it is updated with other packages, which may restart {unit}"))
+            }
             _ => return None,
         };
         Some(Consequence { package: package.to_owned(), effect })

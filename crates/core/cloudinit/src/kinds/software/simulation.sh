@@ -1,4 +1,4 @@
-# Prints `removes NAME` or `downgrades NAME OLD NEW` for each installed package that the installation of the arguments
+# Prints `removes NAME`, `restarts NAME UNIT` or `downgrades NAME OLD NEW` for each installed package that the installation of the arguments
 # would affect in that way. An argument is NAME or NAME=VERSION. Changes nothing.
 set -f
 export LC_ALL=C
@@ -8,6 +8,13 @@ simulate() {
     plan=$(apt-get --simulate --quiet --allow-downgrades -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
         -o Dir::Log::Planner= install -- "$@" 2>/dev/null) || return
     printf '%s\n' "$plan" | sed -n 's/^Remv \([^ ]*\).*/removes \1/p'
+    ${has_systemd:?} || return 0
+    for name in $(printf '%s\n' "$plan" | sed -n 's/^Inst \([^ ]*\) \[.*/\1/p'); do
+        case " $*" in *" $name="*) continue ;; esac
+        for unit in $(dpkg-query --listfiles "$name" | sed -n 's,.*/systemd/system/\([^/@]*\.service\)$,\1,p'); do
+            if systemctl is-active --quiet "$unit"; then echo "restarts $name $unit" && break; fi
+        done
+    done
 }
 
 with_apt() {

@@ -95,6 +95,7 @@ impl Shared {
         let keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
         (found.keys_of_others, found.keys) =
             keys.into_iter().partition(|key| people::is_key_of_other(&machine, key, person));
+        found.key_commands = people::key_commands(&machine);
         found.sessions = processes.sessions(person);
 
         let run = self.lock().run.clone();

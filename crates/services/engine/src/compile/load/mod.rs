@@ -388,13 +388,15 @@ pub(super) fn recipe_names(folder: &Path) -> BTreeSet<String> {
     beside.filter(|name| !name.starts_with('.')).chain(built_in).collect()
 }
 
-/// Adds the files of built-in recipes that a recipe names, as in `source: built-in/nfs/share.sh`.
+/// Adds the files of built-in recipes that a recipe names, as in `source: built-in/nfs/share.sh`, and the functions for hosts.
 fn with_borrowed(mut files: BTreeMap<String, String>) -> BTreeMap<String, String> {
     let main = files.get("recipe.yaml").cloned().unwrap_or_default();
     for word in main.split(|letter: char| letter.is_whitespace() || ",}\"'".contains(letter)) {
         let file = word.strip_prefix("built-in/").filter(|path| !path.contains("..")).and_then(BuiltIn::get);
         if let Some(text) = file.and_then(|file| String::from_utf8(file.data.into_owned()).ok()) {
             files.entry(word.to_owned()).or_insert(text);
+        } else if word == "built-in/host.sh" {
+            files.entry(word.to_owned()).or_insert_with(|| muster_cloudinit::host::script(""));
         }
     }
     files

@@ -18,11 +18,6 @@ const FOLDER: &str = "/var/cache/muster-packages";
 /// Larger than the status file of any node; it is held in memory.
 const STATUS_BYTES_MAX: usize = 64 << 20;
 
-/// Uses the same options as the agent's own step.
-const INSTALL: &str = "export DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none; \
-                       apt-get --option=Dpkg::Options::=--force-confold --option=Dpkg::Options::=--force-confdef \
-                       --option=DPkg::Lock::Timeout=600 --assume-yes --quiet --no-install-recommends install ./*.deb";
-
 /// Called after the step `packages` has failed on the node. Returns true if they are installed now. If not, the reason is
 /// only a warning, since the node's own error is reported anyway.
 pub(crate) async fn install_from_owner(node: &mut NodeRun<'_>, link: &dyn AgentLink) -> Result<bool, Stop> {
@@ -67,8 +62,9 @@ async fn transfer(
             return Err(format!("{name} cannot be written to {FOLDER}"));
         }
     }
-    let install = format!("cd {FOLDER} || exit 1; {INSTALL}; code=$?; cd /; rm -rf {FOLDER}; exit $code");
-    let (code, _) = run_on_node(node, link, &install, true).await.map_err(lost)?;
+    let install =
+        format!("cd {FOLDER} || exit 1; packages_install ./*.deb; code=$?; cd /; rm -rf {FOLDER}; exit $code");
+    let (code, _) = run_on_node(node, link, &muster_cloudinit::host::script(&install), true).await.map_err(lost)?;
     if code == 0 { Ok(true) } else { Err(format!("apt-get failed with exit code {code}; its output says why")) }
 }
 

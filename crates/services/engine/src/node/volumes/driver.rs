@@ -9,9 +9,7 @@ use muster_api::LogStream;
 use muster_provider::{Disks, ProviderError};
 use muster_stdx::Backoff;
 use muster_types::MachineId;
-use muster_volume::{
-    AddedDisk, INSTALL, MissingSupport, Refusal, Report, Source, Step, plan_resumption, report_script,
-};
+use muster_volume::{AddedDisk, MissingSupport, Refusal, Report, Source, Step, plan_resumption, report_script};
 
 use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
 use crate::{EngineError, Providers};
@@ -102,7 +100,8 @@ impl<'a> VolumeNode<'a> {
         let mut report = self.observe(paths).await?;
         if report.lack == Some(MissingSupport::Tools) {
             self.announce(volume, "install LVM").await?;
-            self.run("install LVM", INSTALL, STEP_TIMEOUT).await?;
+            let install = muster_cloudinit::host::script("packages_refresh; packages_install lvm2 e2fsprogs");
+            self.run("install LVM", &install, STEP_TIMEOUT).await?;
             report = self.observe(paths).await?;
         }
         let (message, hint) = match report.lack {

@@ -108,7 +108,8 @@ impl<'a> Peers<'a> {
     /// The rules that a node needs.
     pub(super) fn rules(&self, node: &DesiredNode, firewall: &HostFirewall) -> BTreeSet<HostRule> {
         let sources = self.names.iter().filter(|(address, name)| **address != firewall.address && **name != &node.name);
-        let ports = || ports(node, self.has_vpn);
+        let widened = |(protocol, port)| (protocol, if firewall.opens_all_ports { HostRule::ALL_PORTS } else { port });
+        let ports = || ports(node, self.has_vpn).map(widened);
         sources.flat_map(|(&from, _)| ports().map(move |(protocol, port)| HostRule { from, protocol, port })).collect()
     }
 
@@ -135,8 +136,9 @@ pub(super) fn describe(ports: impl Iterator<Item = (&'static str, u16)>) -> Stri
     for (protocol, port) in ports {
         by_protocol.entry(protocol).or_default().insert(port);
     }
+    let shown = |port: u16| if port == HostRule::ALL_PORTS { "1-65535".to_owned() } else { port.to_string() };
     let parts = by_protocol.into_iter().map(|(protocol, ports)| {
-        format!("{} {}", protocol.to_uppercase(), ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+        format!("{} {}", protocol.to_uppercase(), ports.into_iter().map(shown).collect::<Vec<_>>().join(", "))
     });
     parts.collect::<Vec<_>>().join(" and ")
 }

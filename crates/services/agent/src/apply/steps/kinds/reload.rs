@@ -5,6 +5,7 @@ use std::process::Command;
 
 use async_trait::async_trait;
 use muster_cloudinit::Reload;
+use muster_cloudinit::host;
 
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::{self, SHELL};
@@ -38,7 +39,8 @@ impl Applies for Reload {
         let is_first = machine.has_systemd() && ledger.record::<Vec<String>>(&key)?.is_none();
         let before = if is_first { systemd::active_units(machine).ok() } else { None };
 
-        let output = run_script(context, &self.text).await?;
+        let of_sshd = (self.text == host::RELEASED_SSHD_RELOAD).then(|| host::script(host::RELOAD_SSHD_UNIT));
+        let output = run_script(context, of_sshd.as_ref().unwrap_or(&self.text)).await?;
 
         if let Some(before) = before
             && let Ok(now) = systemd::active_units(machine)

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use muster_cloudinit::host;
+
 use super::change::{Account, Change, FileChange};
 use super::file_systems::FileSystems;
 use super::files::{undo_folder, undo_link};
@@ -88,8 +90,8 @@ pub(super) async fn reload_daemons(machine: &Machine, paths: &[&Path]) {
     {
         run(machine, "exportfs", &["-ra"]).await;
     }
-    if has_changed("/etc/ssh") && !systemctl(machine, &["try-reload-or-restart", "sshd"]).await {
-        systemctl(machine, &["try-reload-or-restart", "ssh"]).await;
+    if has_changed("/etc/ssh") && machine.is_live() {
+        run(machine, "sh", &["-c", &host::script(host::RELOAD_SSHD_UNIT)]).await;
     }
 }
 

@@ -92,11 +92,22 @@ fn key_files(machine: &Machine, users: &BTreeSet<String>, problems: &mut Vec<Str
         };
         for pattern in &patterns {
             let path = pattern.replace("%h", &user.home).replace("%u", name).replace("%U", &user.uid.to_string());
-            let path = machine.inside(&if path.starts_with('/') { path } else { format!("{}/{path}", user.home) });
-            files.extend(seen.insert(path.clone()).then(|| (name.to_owned(), path)));
+            let path = if path.starts_with('/') { path } else { format!("{}/{path}", user.home) };
+            for path in sshd_settings::expand(machine.root(), &path) {
+                files.extend(seen.insert(path.clone()).then(|| (name.to_owned(), path)));
+            }
         }
     }
     files
+}
+
+/// The programs from which sshd also takes keys, apart from those that only read one of these files.
+pub(in crate::apply) fn key_commands(machine: &Machine) -> BTreeSet<String> {
+    let files = key_files(machine, &BTreeSet::new(), &mut Vec::new());
+    let is_key_file = |word: &String| files.iter().any(|(_, path)| *path == machine.inside(word));
+    let settings = sshd_settings::read(machine.root()).into_iter();
+    let commands = settings.filter(|it| it.keyword == "authorizedkeyscommand" && !it.arguments.iter().any(is_key_file));
+    commands.filter_map(|it| it.arguments.into_iter().next()).filter(|program| program != "none").collect()
 }
 
 /// What these endings bar on this node: everything but the way in of its owner. What is `barred` already stays so.

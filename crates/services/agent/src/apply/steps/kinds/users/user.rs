@@ -8,6 +8,7 @@ use std::process::Stdio;
 use async_trait::async_trait;
 use muster_api::Difference;
 use muster_cloudinit::User;
+use tempfile::NamedTempFile;
 
 use super::group::{self, ensure_group};
 use super::home::UserHome;
@@ -195,11 +196,11 @@ fn check_account(machine: &Machine, user: &User) -> Result<(), StepError> {
 fn check_sudo(machine: &Machine, user: &User) -> Result<(), StepError> {
     let Some(visudo) = machine.find("visudo").filter(|_| !user.sudo.is_empty()) else { return Ok(()) };
     let ask = || {
-        let mut command = subprocess::command(&visudo, &["--check", "--quiet", "--file", "-"]);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let written = child.stdin.take().map(|mut input| input.write_all(sudo_rules(user).as_bytes()));
-        let status = child.wait()?;
-        written.transpose().map(|_| status)
+        // sudo-rs before 0.2.11 cannot read its input. /run has space even if the disk is full.
+        let mut file = NamedTempFile::new_in(machine.inside("/run")).or_else(|_| NamedTempFile::new())?;
+        file.write_all(sudo_rules(user).as_bytes())?;
+        let mut command = subprocess::command(&visudo, &["--check", "--quiet", "--file"]);
+        command.arg(file.path()).stdout(Stdio::null()).stderr(Stdio::null()).status()
     };
     let status = ask().map_err(|source| StepError::Program { program: "visudo".to_owned(), source })?;
     if status.success() { Ok(()) } else { Err(StepError::SudoRules { user: user.name.clone() }) }

@@ -27,7 +27,7 @@ impl Applies for AbsentPackage {
     fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
         Ok(unless(
             installed_version(machine, &self.name)?.is_none(),
-            STATUS,
+            super::database::path(machine),
             format!("the package {} is removed", self.name),
         ))
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
+use muster_cloudinit::host::{APT_ENVIRONMENT, APT_OPTIONS};
 use muster_cloudinit::{Package, Packages};
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ const UPDATES: &str = "/var/lib/dpkg/updates";
 /// apt can wait only for the first two, and only in newer versions.
 pub(super) const LOCKS: [&str; 4] =
     ["/var/lib/dpkg/lock-frontend", "/var/lib/dpkg/lock", "/var/lib/apt/lists/lock", "/var/cache/apt/archives/lock"];
-const WAIT_FOR_LOCK: &str = "--option=DPkg::Lock::Timeout=600";
 /// The routing tables of the kernel.
 const ROUTES: [&str; 2] = ["/proc/net/route", "/proc/net/ipv6_route"];
 /// Without a default route, retries would only waste time, and failed downloads of package lists must count as errors.
@@ -190,7 +190,7 @@ async fn settle(context: &mut Context<'_>) -> Result<(), StepError> {
     let Some(program) = context.machine.find("dpkg").filter(|_| cut_off) else { return Ok(()) };
     wait_for_locks(context, &LOCKS, Instant::now() + LOCK_WAIT).await?;
     let mut command = subprocess::command(&program, &["--force-confold", "--force-confdef", "--configure", "-a"]);
-    command.env("DEBIAN_FRONTEND", "noninteractive");
+    command.envs(APT_ENVIRONMENT);
     match subprocess::run(context, command).await? {
         0 => Ok(()),
         code => Err(StepError::Exit { program: "dpkg --configure -a".to_owned(), code }),
@@ -212,13 +212,11 @@ pub(in crate::apply) async fn run(context: &mut Context<'_>, what: &str, argumen
     settle(context).await?;
     let way_out = has_way_out(machine);
     let command = || {
-        let keep_files = ["--option=Dpkg::Options::=--force-confold", "--option=Dpkg::Options::=--force-confdef"];
-        let mut command = subprocess::command(&program, &keep_files);
-        command.args([WAIT_FOR_LOCK, "--assume-yes", "--quiet"]);
+        let mut command = subprocess::command(&program, &APT_OPTIONS);
         if !way_out {
             command.args(OFFLINE_OPTIONS);
         }
-        command.env("DEBIAN_FRONTEND", "noninteractive").env("APT_LISTCHANGES_FRONTEND", "none").args(arguments);
+        command.envs(APT_ENVIRONMENT).args(arguments);
         command
     };
     match run_unlocked(context, &LOCKS, command).await? {

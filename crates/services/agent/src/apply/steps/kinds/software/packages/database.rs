@@ -16,3 +16,8 @@ pub(in crate::apply) fn uses_rpm(machine: &Machine) -> bool {
 pub(super) fn query_rpm(machine: &Machine, arguments: &[&str]) -> Option<String> {
     subprocess::output_of(subprocess::command(&machine.find("rpm")?, &[&["--query"], arguments].concat())).ok()
 }
+
+/// The path under which differences of packages are shown.
+pub(super) fn path(machine: &Machine) -> &'static str {
+    if uses_rpm(machine) { "/var/lib/rpm" } else { STATUS }
+}

@@ -30,7 +30,7 @@ struct Record {
 #[async_trait]
 impl Applies for PackageFile {
     fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
-        Ok(unless(holds(machine, self)?, STATUS, format!("gets the package {}", self.source)))
+        Ok(unless(holds(machine, self)?, super::database::path(machine), format!("gets the package {}", self.source)))
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {

@@ -44,7 +44,7 @@ const APK_DATABASE: &str = "/lib/apk/db/installed";
 #[async_trait]
 impl Applies for Packages {
     fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
-        let database = if uses_rpm(machine) { "/var/lib/rpm" } else { STATUS };
+        let database = database::path(machine);
         let mut differences = Vec::new();
         for package in missing(machine, self)? {
             let name = &package.name;
@@ -127,8 +127,8 @@ impl Applies for UpdateIndex {
 
 #[async_trait]
 impl Applies for Upgrade {
-    fn observe(&self, _: &Machine, done: Option<&StepDetails>) -> Observation {
-        Ok(unless(done.is_some(), STATUS, "all packages are upgraded"))
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
+        Ok(unless(done.is_some(), database::path(machine), "all packages are upgraded"))
     }
 
     fn forecast(&self, _: &Machine) -> Forecast {
@@ -223,7 +223,7 @@ async fn run_quietly(machine: &Machine, name: &str, arguments: &[&str]) -> Resul
     let backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST).until(Instant::now() + LOCK_WAIT);
     backoff.poll(|| held(machine, &apt::LOCKS).is_none()).await;
     let mut command = subprocess::command(&program, arguments);
-    command.env("DEBIAN_FRONTEND", "noninteractive");
+    command.envs(muster_cloudinit::host::APT_ENVIRONMENT);
     let result = subprocess::run_until(command, Instant::now() + crate::apply::limit::PACKAGES_TIMEOUT).await;
     result.map_err(|reason| failed(io::Error::other(format!("it {reason}"))))
 }

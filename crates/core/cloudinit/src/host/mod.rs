@@ -1,0 +1,78 @@
+//! Provides the shell functions with which plans, agents and recipes read and change sshd, packages and SELinux. They also have
+//! to run on hosts without an agent, and under the agents of earlier releases.
+
+use muster_types::host_facts;
+
+/// Without this, needrestart may restart any service after each run of apt.
+pub const NO_RESTARTS: (&str, &str) = ("NEEDRESTART_SUSPEND", "1");
+
+/// For each call of apt or dpkg that changes packages.
+pub const APT_ENVIRONMENT: [(&str, &str); 3] =
+    [("DEBIAN_FRONTEND", "noninteractive"), ("APT_LISTCHANGES_FRONTEND", "none"), NO_RESTARTS];
+
+/// apt keeps changed configuration files, and waits for another installation.
+pub const APT_OPTIONS: [&str; 5] = [
+    "--option=Dpkg::Options::=--force-confold",
+    "--option=Dpkg::Options::=--force-confdef",
+    "--option=DPkg::Lock::Timeout=600",
+    "--assume-yes",
+    "--quiet",
+];
+
+/// Makes an sshd that systemd has started read its settings.
+pub const RELOAD_SSHD_UNIT: &str = "! $has_systemd || sshd_apply reload";
+
+/// What agents before 0.5 run for that. The hash of the step depends on it, so it stays as released.
+pub const RELEASED_SSHD_RELOAD: &str = "[ -d /run/systemd/system ] || exit 0\nfor unit in ssh sshd; do\n  \
+                          systemctl cat $unit >/dev/null 2>&1 || continue\n  \
+                          if systemctl --quiet is-active $unit; then exec systemctl reload $unit; fi\n  \
+                          exec systemctl try-restart $unit\ndone";
+
+const FUNCTIONS: [&str; 3] = [include_str!("sshd.sh"), include_str!("packages.sh"), include_str!("system.sh")];
+
+/// Puts the facts about the host and the functions before these commands.
+pub fn script(commands: &str) -> String {
+    let facts = host_facts::shell_variables();
+    let environment = APT_ENVIRONMENT.map(|(name, value)| format!("{name}={value}")).join(" ");
+    let options = APT_OPTIONS.join(" ");
+    format!("{facts}apt_environment='{environment}'\napt_options='{options}'\n\n{}{commands}", FUNCTIONS.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(commands: &str) -> String {
+        let output = std::process::Command::new("sh").args(["-euc", &script(commands)]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[test]
+    fn keywords_of_sshd_get_lower_case_and_values_keep_theirs() {
+        let sshd = r"sshd() { printf 'Port 22\nListenAddress [::1]:2222\nAllowUsers Eva\n'; }";
+        assert_eq!(run(&format!("{sshd}; sshd_settings | tail -n 1")), "allowusers Eva\n");
+        assert_eq!(run(&format!("{sshd}; has_systemd=false; sshd_ports")), "22\n2222\n");
+    }
+
+    #[test]
+    fn files_with_keys_have_tokens_and_wildcards() {
+        let found = run("set -f; echo 'authorizedkeysfile .ssh/%u.%U /dev/nul?' | sshd_key_files root");
+        assert_eq!(found, "/root/.ssh/root.0\n/dev/null\n");
+    }
+
+    #[test]
+    fn selinux_gets_back_only_what_was_changed_when_its_last_user_leaves() {
+        let calls = run(r#"has_selinux=true selinux_records=$(mktemp -d)
+            getsebool() { if [ "$1" = own ]; then echo "$1 --> on"; else echo "$1 --> off"; fi; }
+            setsebool() { echo "$2 $3"; }
+            semanage() { case $2 in --list) echo 'ssh_port_t tcp 2200, 22' ;; *) echo "$2 $7" ;; esac; }
+            selinux_require a own homes 22 2050
+            selinux_require b homes
+            selinux_require a
+            echo 'a has left'
+            selinux_require b
+            rmdir "$selinux_records""#);
+        assert_eq!(calls, "homes on\n--add 2050\n--delete 2050\na has left\nhomes off\n");
+    }
+}
