@@ -69,6 +69,7 @@ let:
   closed_ports: "{{ group.listening.internal if vars.close_internal_ports else [] }}"
   public_ports: "{{ group.listening.declared | reject('in', let.closed_ports + let.own_sources | map(attribute='port') | list) | list }}"
   chrony_folder: { path: /etc/chrony.conf, content: "confdir /etc/chrony/conf.d\n", append: true, defer: true }
+  uses_dnf_timer: "{{ system.is_redhat and vars.security_updates }}"
   uses_ptp: "{{ vars.time and vars.ptp }}"
 
 check: { source: check.sh, timeout: 5m }
@@ -107,6 +108,7 @@ files:
 features:
   time: { when: time, packages: [chrony] }
   updates: { when: security_updates, packages: "{{ system.updates }}" }
+  dnf-timer: { when: uses_dnf_timer, units: { dnf-automatic.timer: } }
   ptp:
     when: uses_ptp
     packages: [linuxptp]
@@ -128,7 +130,6 @@ reload:
     command: >-
       systemctl daemon-reload && systemctl enable --quiet muster-baseline-bridges 2>/dev/null &&
       if systemctl is-active --quiet docker; then systemctl restart muster-baseline-bridges; fi
-      {{- " && systemctl enable --quiet --now dnf-automatic.timer" if system.is_redhat and vars.security_updates }}
   - name: baseline-time
     files: [/etc/muster/baseline/time, /etc/chrony/conf.d/muster.conf, /etc/systemd/system/muster-ptp.service]
     command: /etc/muster/baseline/time start

@@ -54,9 +54,8 @@ roles:
         files: [/etc/rabbitmq/rabbitmq.conf, /etc/rabbitmq/definitions.json]
         command: systemctl start rabbitmq-server; systemctl restart rabbitmq-server
       - { name: redis, files: [/etc/redis/redis.conf], command: systemctl restart redis-server }
-      - name: frontend
-        files: [/etc/systemd/system/cqueue-frontend.service, /etc/muster/cqueue.env]
-        command: systemctl daemon-reload && systemctl enable --quiet cqueue-frontend && systemctl restart cqueue-frontend
+    units:
+      cqueue-frontend: { files: [/etc/muster/cqueue.env] }
     health:
       ports: [5672, 6379]
       urls: ["http://{{ node.url_host }}:{{ vars.port }}/metrics"]

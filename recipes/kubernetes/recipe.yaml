@@ -132,6 +132,8 @@ roles:
           /etc/systemd/system/kubernetes-restored.service: { source: restored.service }
           /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755" }
           /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755" }
+        units:
+          kubernetes-backup.timer: { before: systemctl enable --quiet kubernetes-restored }
       charts:
         when: charts
         files:
@@ -141,9 +143,6 @@ roles:
       - name: kubernetes-init
         files: [/etc/kubernetes/init.yaml]
         command: "{{ '/usr/local/sbin/kubernetes-member start' if vars.replicated else '/usr/local/lib/kubernetes/init' }}"
-      - name: kubernetes-backup
-        files: [/etc/systemd/system/kubernetes-backup.timer]
-        command: systemctl daemon-reload && systemctl enable --quiet kubernetes-restored && systemctl enable --quiet --now kubernetes-backup.timer
       # Charts need workers, so `cluster_health` installs them.
       - { name: kubernetes-charts, files: [/etc/kubernetes/charts], command: touch /etc/kubernetes/charts.pending }
     hooks:

@@ -56,12 +56,9 @@ roles:
       /etc/systemd/system/prometheus-rules.service: { source: rules.service }
     check: { source: check.sh }
     units:
-      prometheus: { files: [/etc/default/prometheus, /etc/prometheus/prometheus.yml] }
-    reload:
       # Prometheus notices changes of nodes.yml by itself.
-      - name: prometheus-alerts
-        files: [/etc/systemd/system/prometheus-rules.path]
-        command: systemctl daemon-reload && systemctl enable --quiet --now prometheus-rules.path && systemctl start prometheus-rules
+      prometheus-rules.path: { before: /usr/local/sbin/prometheus-rules load }
+      prometheus: { files: [/etc/default/prometheus, /etc/prometheus/prometheus.yml] }
     ensure:
       # Debian installs it along with Prometheus, and starts it without TLS.
       prometheus-unrequested-exporter:

@@ -82,13 +82,11 @@ roles:
     check: { source: check-server.sh }
     on_remove: rm -f /run/proxy-drained*
     reload:
-      - name: proxy-routes
-        files: [/etc/caddy/watch-routes, /etc/systemd/system/proxy-routes.service]
-        command: systemctl daemon-reload && systemctl enable --quiet proxy-routes && systemctl restart proxy-routes
       - name: proxy-connections
         files: [/etc/systemd/system/proxy-connections.service]
         command: systemctl daemon-reload && systemctl enable --quiet --now proxy-connections
     units:
+      proxy-routes: { files: [/etc/caddy/watch-routes] }
       caddy: { files: [/etc/caddy/Caddyfile, /etc/caddy/write-logins], before: /etc/caddy/write-logins, on_change: reload }
     health:
       # The handshake fails until there is a certificate for the name. The proxy answers this path itself.

@@ -374,12 +374,13 @@ features:
       /etc/systemd/system/slurm-ldap.service: { source: access/ldap.service }
     reload:
       - name: slurm-ldap
-        files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt, /etc/systemd/system/slurm-ldap.path]
+        files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt]
         # sssd starts its responders itself, and their sockets would fail.
         command: >-
           systemctl disable --now sssd-nss.socket sssd-pam.socket sssd-pam-priv.socket sssd-ssh.socket 2>/dev/null; systemctl reset-failed 'sssd*';
-          {{ "authselect select sssd && " if system.plain_units }}systemctl daemon-reload && systemctl enable slurm-ldap.path sssd
-          && systemctl restart slurm-ldap.path sssd
+          {{ "authselect select sssd && " if system.plain_units }}systemctl daemon-reload && systemctl enable sssd && systemctl restart sssd
+    units:
+      slurm-ldap.path:
 
   sshd:
     when: always
@@ -418,12 +419,10 @@ features:
       /usr/local/sbin/slurm-logins: { source: bin/slurm-logins.sh, mode: "0755" }
       /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
     reload:
-      - name: slurm-upkeep
-        files: [/etc/slurm/settings, /etc/systemd/system/slurm-upkeep.service, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins]
-        # Only a unit that systemd has loaded needs its reload.
-        command: >-
-          slurm-node configure && systemctl enable $(systemctl is-enabled slurm-upkeep | sed -n 's/^disabled$/--no-reload/p') slurm-upkeep
-          && systemctl restart slurm-upkeep
+      # The daemons need its result.
+      - { name: slurm-upkeep, files: [/etc/slurm/settings, /usr/local/sbin/slurm-node], command: slurm-node configure }
+    units:
+      slurm-upkeep: { files: [/etc/slurm/settings, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins] }
 
 roles:
   head:

@@ -67,14 +67,14 @@ roles:
           /etc/systemd/system/swarm-backup.service: { source: backup.service }
           /etc/systemd/system/swarm-backup.timer: { source: backup.timer }
           /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755" }
+        units:
+          swarm-backup.timer:
     reload:
       - name: swarm-token
         files: [/etc/systemd/system/swarm-token.service, /etc/docker/swarm-ca.crt, /etc/docker/swarm-node.pem]
         command: systemctl daemon-reload && systemctl enable --quiet swarm-token && systemctl restart swarm-token
       - { name: swarm, files: [/etc/docker/swarm-init], command: /etc/docker/swarm-init }
-      - name: swarm-backup
-        files: [/etc/systemd/system/swarm-backup.timer]
-        command: rm -f /var/lib/docker/swarm-restored; systemctl daemon-reload && systemctl enable --quiet --now swarm-backup.timer
+      - { name: swarm-backup, files: [/etc/systemd/system/swarm-backup.timer], command: rm -f /var/lib/docker/swarm-restored }
     hooks:
       drain:
         on: manager

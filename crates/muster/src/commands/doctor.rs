@@ -1,7 +1,5 @@
 //! `muster doctor`: checks what this machine supports, and how to fix what is missing.
 
-use std::future::ready;
-
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;

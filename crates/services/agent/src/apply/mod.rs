@@ -42,7 +42,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_api::{ConfigPhase, ConfigState, Kept, LogLine, Origins};
-use muster_cloudinit::{CloudConfig, parse_document};
+use muster_cloudinit::{CloudConfig, StepKind, parse_document};
 use muster_stdx::{OnError, Supervisor, create_private_dir};
 use muster_types::{Generation, NodeName};
 use parking_lot::{Mutex, MutexGuard};
@@ -289,6 +289,12 @@ impl Applier {
         [self.drifted_among(Shared::drifted).await, self.drifted_among(Shared::failing_tests).await].concat()
     }
 
+    /// Whether there is a document, and it has no step for this unit.
+    pub(crate) fn is_configured_without(&self, unit: &str) -> bool {
+        let is_named = |kind: &StepKind| matches!(kind, StepKind::Unit(declared) if declared.name == unit);
+        self.shared.lock().run.as_ref().is_some_and(|run| !run.steps().iter().any(|step| is_named(&step.kind)))
+    }
+
     async fn drifted_among(&self, find: fn(&Shared) -> Vec<String>) -> Vec<String> {
         let shared = Arc::clone(&self.shared);
         let looked = tokio::task::spawn_blocking(move || find(&shared)).await;
@@ -351,10 +357,11 @@ impl Shared {
         self.machine.directory().forget_failures();
         self.refresh_kept();
         let ended = self.ended_password_steps(run.steps());
+        let machine = steps::systemd::with_current_units(&self.machine, run.steps());
         let drifted = run.steps().iter().filter(|step| !step.kind.has_test()).filter(|step| {
             let done = facts.done(step.id.as_str(), step.hash.as_str());
             ended.contains(&step.id.as_str())
-                || done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
+                || done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&machine, &step.kind, &done.memo))
         });
         let restricted = self.lock().restricted.clone();
         let mut steps: Vec<String> = drifted.map(|step| step.id.to_string()).collect();

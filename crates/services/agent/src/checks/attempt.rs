@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use muster_api::{CheckKind, MysqlLogin};
+use muster_api::{Check, CheckKind, MysqlLogin};
 use muster_http_api::{UrlError, http_get, resolve_and_connect};
 use muster_stdx::chain;
 use muster_sys::session::{End, SessionError};
@@ -16,6 +16,8 @@ use super::command;
 const NETWORK_LONGEST: Duration = Duration::from_secs(5);
 /// Commands may query databases and queues, which takes longer.
 const COMMAND_LONGEST: Duration = Duration::from_secs(30);
+/// All checks wait for this call.
+const ALL_UNITS_LONGEST: Duration = Duration::from_secs(1);
 const TEXT_CHARACTERS_MAX: usize = 200;
 /// Exit code of `getent` for an unknown name.
 const NAME_NOT_FOUND: i32 = 2;
@@ -66,6 +68,29 @@ pub(crate) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Mis
         CheckKind::Unit { name } => execute(&["sh", "-c", UNIT_IS_ACTIVE, name].map(str::to_owned)).await,
         CheckKind::Mysql(login) => log_in(login, address).await,
     }
+}
+
+/// The units among these checks that are active, by a single call of `systemctl`. All others need an attempt of their own.
+pub(super) async fn active_units(checks: &[Check]) -> Vec<&String> {
+    let names: Vec<&String> = checks
+        .iter()
+        .filter_map(|check| if let CheckKind::Unit { name } = &check.kind { Some(name) } else { None })
+        .collect();
+    if names.is_empty() {
+        return names;
+    }
+    let mut words = ["systemctl", "is-active", "--"].map(str::to_owned).to_vec();
+    words.extend(names.iter().copied().cloned());
+    let Ok(Ok(ran)) = tokio::time::timeout(ALL_UNITS_LONGEST, command::run(&words)).await else { return Vec::new() };
+    active_among(names, &String::from_utf8_lossy(&ran.output))
+}
+
+/// `states` has no names, so it says nothing if a line is missing or a message is among them.
+pub(super) fn active_among<T>(names: Vec<T>, states: &str) -> Vec<T> {
+    if states.lines().count() != names.len() || states.contains(' ') {
+        return Vec::new();
+    }
+    names.into_iter().zip(states.lines()).filter(|(_, state)| *state == "active").map(|(name, _)| name).collect()
 }
 
 async fn log_in(MysqlLogin { database, user, password }: &MysqlLogin, address: IpAddr) -> Result<(), Miss> {

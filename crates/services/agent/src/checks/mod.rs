@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use muster_api::{Check, CheckEvent, CheckState};
+use muster_api::{Check, CheckEvent, CheckKind, CheckState};
 use muster_stdx::{Backoff, OnError, Supervisor};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -74,11 +74,14 @@ async fn watch(
     last: &LastHealth,
 ) {
     let attempts = Semaphore::new(ATTEMPTS_MAX);
+    let active = attempt::active_units(checks).await;
     let mut running: FuturesUnordered<_> = checks
         .iter()
         .enumerate()
         .map(|(index, check)| {
-            Watched { index, check, address, events, outcomes, last, attempts: &attempts }.until_decided()
+            let has_just_passed = matches!(&check.kind, CheckKind::Unit { name } if active.contains(&name));
+            Watched { index, check, address, events, outcomes, last, attempts: &attempts }
+                .until_decided(has_just_passed)
         })
         .collect();
     let decided = async {
@@ -107,7 +110,7 @@ struct Watched<'a> {
 
 impl Watched<'_> {
     /// Returns true when the check has passed for the required time.
-    async fn until_decided(self) -> bool {
+    async fn until_decided(self, mut has_just_passed: bool) -> bool {
         let until = Instant::now() + Duration::from_millis(self.check.timeout_ms).min(TIMEOUT_LONGEST);
         let stable = Duration::from_millis(self.check.stable_ms).min(TIMEOUT_LONGEST);
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST).until(until);
@@ -117,6 +120,7 @@ impl Watched<'_> {
             let missed = match passes_since {
                 // The timeout only applies to failing checks.
                 Some(since) => self.attempt(until.max(since + stable + TRY_LONGEST), None).await,
+                None if std::mem::take(&mut has_just_passed) => Ok(()),
                 None => self.attempt(until, reported.as_deref()).await,
             };
             let left = until.saturating_duration_since(Instant::now());

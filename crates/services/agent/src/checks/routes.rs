@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use muster_api::{Check, StatusReply};
+use muster_api::{Check, CheckKind, StatusReply};
 
 use super::LastHealth;
 use crate::apply::Applier;
@@ -45,7 +45,7 @@ async fn run(
     Extension(node): Extension<Arc<Node>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
-    Payload(checks): Payload<Vec<Check>, CHECKS_BYTES_MAX>,
+    Payload(mut checks): Payload<Vec<Check>, CHECKS_BYTES_MAX>,
 ) -> Result<Response, Refusal> {
     if checks.len() > CHECKS_MAX {
         let message = format!("the request has {} checks; the limit is {CHECKS_MAX}", checks.len());
@@ -53,6 +53,12 @@ async fn run(
     }
     if let Some(generation) = generation(&headers)? {
         state.applier.check_generation(generation).map_err(|refused| Refusal::from(&refused))?;
+    }
+    // A newer release of a built-in recipe may have a unit that the node only gets with the next `up`.
+    for check in &mut checks {
+        if matches!(&check.kind, CheckKind::Unit { name } if state.applier.is_configured_without(name)) {
+            check.kind = CheckKind::Agent;
+        }
     }
     // The address that the operator has reached belongs to this node, whatever host name the machine has.
     let events = super::run(checks, caller.local.ip(), &node.supervisor, &state.last);

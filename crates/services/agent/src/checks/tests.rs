@@ -342,3 +342,12 @@ async fn how_checks_went_last_is_remembered() {
         assert_eq!((report.failing, report.has_passed), (failing, has_passed));
     }
 }
+
+#[test]
+fn states_of_units_count_only_if_each_has_one() {
+    let active = |states| super::attempt::active_among(vec!["a", "b"], states);
+    assert_eq!(active("failed\nactive\n"), ["b"]);
+    for states in ["active\n", "Invalid unit name\nactive\n", "activating\ninactive\n"] {
+        assert_eq!(active(states), [""; 0], "{states}");
+    }
+}

@@ -2,7 +2,6 @@
 //! or one before 0.5. Pure.
 
 use muster_cloudinit::{Absent, Grant, GrantKind, Lock, Mount, Password, Secret, Step, StepKind, User};
-use muster_types::host_facts;
 use muster_types::shell::quote;
 
 const FUNCTIONS: &str = include_str!("system_diff.sh");

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_store::NodeRecord;
-use muster_types::host_facts;
 use muster_types::shell::quote;
 use muster_types::{NodeName, OneLine, Phase};
 

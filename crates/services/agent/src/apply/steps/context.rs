@@ -29,6 +29,8 @@ pub(in crate::apply) struct Machine {
     pub(in crate::apply) barred: Arc<Mutex<Barred>>,
     /// Of the step that is running.
     warnings: Arc<Mutex<Vec<String>>>,
+    /// Units for which systemd is not asked again.
+    pub(super) known_units: Arc<[super::systemd::Status]>,
 }
 
 impl Machine {
@@ -40,6 +42,7 @@ impl Machine {
             last_order: Arc::default(),
             barred: Arc::default(),
             warnings: Arc::default(),
+            known_units: Arc::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use muster_cloudinit::{Step, StepKind};
 use muster_types::host_facts::UNIT_FOLDERS;
 use serde::{Deserialize, Serialize};
 
@@ -57,12 +58,27 @@ impl Status {
     }
 }
 
+/// The same machine, with the units of these steps as they are now, by a single call. It must not be used to change them.
+pub(in crate::apply) fn with_current_units(machine: &Machine, steps: &[Step]) -> Machine {
+    let units = steps.iter().filter_map(|step| if let StepKind::Unit(unit) = &step.kind { Some(unit) } else { None });
+    let names: Vec<&str> = units.filter(|unit| !unit.is_template()).map(|unit| unit.name.as_str()).collect();
+    let mut machine = machine.clone();
+    if !names.is_empty() {
+        // After an error, each unit is asked for by itself.
+        machine.known_units = show(&machine, &names).unwrap_or_default().into();
+    }
+    machine
+}
+
 /// Without systemd, no unit exists.
 pub(in crate::apply) fn status(machine: &Machine, name: &str) -> Result<Status, StepError> {
-    let one = |name: &str| Ok::<_, StepError>(show(machine, name)?.pop().unwrap_or_default());
+    if let Some(known) = machine.known_units.iter().find(|known| known.exists && known.id == name) {
+        return Ok(known.clone());
+    }
+    let one = |name: &str| Ok::<_, StepError>(show(machine, &[name])?.pop().unwrap_or_default());
     if name.contains("@.") {
         // systemd shows only instances, and loads any of them on request.
-        let instances = show(machine, &name.replace("@.", "@*."))?;
+        let instances = show(machine, &[&name.replace("@.", "@*.")])?;
         return Ok(Status {
             id: name.to_owned(),
             active: instances.iter().flat_map(|instance| instance.active.clone()).collect(),
@@ -101,8 +117,8 @@ fn unit_with_alias(machine: &Machine, alias: &str) -> Option<String> {
     found?.file_name().into_string().ok()
 }
 
-fn show(machine: &Machine, pattern: &str) -> Result<Vec<Status>, StepError> {
-    let output = ask(machine, &["show", PROPERTIES, "--", pattern])?;
+fn show(machine: &Machine, patterns: &[&str]) -> Result<Vec<Status>, StepError> {
+    let output = ask(machine, &[&["show", PROPERTIES, "--"], patterns].concat())?;
     Ok(output.split("\n\n").map(Status::parse).filter(|status| !status.id.is_empty()).collect())
 }
 

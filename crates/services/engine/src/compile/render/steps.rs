@@ -65,7 +65,9 @@ pub(super) fn check_of(step: &Step, agent: StepsVersion) -> Option<CheckKind> {
     if unit.state != UnitState::Running || unit.is_template() {
         None
     } else if agent == StepsVersion::with_scripts() {
-        Some(CheckKind::Command { command: vec![scripted::unit_script(&unit.name), "check".to_owned()] })
+        // A node lacks the script while it is configured by an earlier release of a built-in recipe.
+        let script = scripted::unit_script(&unit.name);
+        Some(CheckKind::Command { command: vec![format!("test ! -e {script} || {script} check")] })
     } else {
         Some(CheckKind::Unit { name: unit.name.clone() })
     }

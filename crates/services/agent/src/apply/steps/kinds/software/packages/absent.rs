@@ -7,7 +7,6 @@ use muster_api::Notice;
 use muster_cloudinit::kinds::software::simulation::{self, Consequence};
 use muster_cloudinit::{AbsentPackage, Item};
 
-use super::database::STATUS;
 use super::{apt, dnf, installed_version, run_quietly, uses_rpm};
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;

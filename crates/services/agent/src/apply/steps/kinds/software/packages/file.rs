@@ -8,7 +8,6 @@ use muster_cloudinit::Item;
 use muster_cloudinit::PackageFile;
 use serde::{Deserialize, Serialize};
 
-use super::database::STATUS;
 use super::{apt, conflicts, dnf, installed_version, uses_rpm};
 use crate::apply::journal::StepDetails;
 #[cfg(test)]

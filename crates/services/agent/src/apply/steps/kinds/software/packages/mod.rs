@@ -15,8 +15,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use database::query_rpm;
 pub(in crate::apply) use database::uses_rpm;
-use database::{STATUS, query_rpm};
 use muster_api::{Difference, Notice};
 use muster_cloudinit::kinds::software::simulation;
 use muster_cloudinit::{Item, Package, Packages, UpdateIndex, Upgrade};
