@@ -83,10 +83,16 @@ put_sshd_settings() { # FOLDER
     if [ -s "$1/drop-in.conf" ]; then install -D -m 644 "$1/drop-in.conf" $drop_in; else rm -f $drop_in; fi
 }
 
+named_ports() { # FOLDER...
+    for folder; do
+        sed -En 's/^(port[ =]+|listenaddress[ =]+([^:]*|.*\]):)([0-9]+).*/\3/Ip' "$folder/drop-in.conf" 2>/dev/null || true
+    done
+}
+
 # During a trial, SELinux has to allow the former ports too.
 label_ports() { # FOLDER...
     # shellcheck disable=SC2046
-    selinux_require baseline $(for folder; do awk 'tolower($1) == "port" { print $2 }' "$folder/drop-in.conf" 2>/dev/null || true; done) || true
+    selinux_require baseline $(named_ports "$@") || true
 }
 
 bring_into_force() { # FOLDER
@@ -139,11 +145,13 @@ try_sshd() {
     sshd_apply restart
 }
 
-# A socket without Ubuntu's generator keeps its own ports.
-warn_of_unused_ports() {
-    has_sshd && socket=$(sshd_socket) || return 0
-    awk 'tolower($1) == "port" { print $2 }' $trial/drop-in.conf | while read -r port; do
-        ss -Hlnt "sport = :$port" | grep -q . || echo "warning: sshd does not listen on port $port; set ListenStream of $socket"
+# A socket without Ubuntu's generator keeps its own ports, and SELinux may reserve a port for other software.
+warn_of_unused_ports() { # FOLDER
+    has_sshd || return 0
+    for port in $(named_ports "$1" | closed_ports); do
+        mkdir -p "${warning%/*}"
+        printf '%s\n' "sshd does not listen on port $port, but may after a reboot" "see its log, and ListenStream of its socket" >$warning
+        echo "warning: $(head -n 1 $warning)"
     done
 }
 
@@ -163,7 +171,7 @@ try() {
         fail "the settings are undone: $(echo "$errors" | tr -d '\r' | head -n 1)"
     fi
     $wanted/time warn
-    warn_of_unused_ports
+    warn_of_unused_ports $trial
     ! grep -qx 'PasswordAuthentication no' $trial/sshd.conf || cat /etc/ssh/sshd_config /etc/ssh/sshd_config.d/*.conf 2>/dev/null | awk '
         tolower($1) == "match" { block = $0 }
         block && tolower($0) ~ /^[ \t]*(password|kbdinteractive)authentication[ \t=]+yes/ && !seen[block]++ {
@@ -194,6 +202,7 @@ verify() {
     [ ! -s "$1/firewall.nft" ] || firewall verify
     # Other settings may be the repair, and are tried only on a healthy node.
     if [ -s "$1/drop-in.conf" ] && cmp -s $wanted/sshd.conf "$1/sshd.conf"; then verify_sshd "$1"; fi
+    warn_of_unused_ports "$1" >/dev/null
 }
 
 # Units run these, also while a trial has the lock.

@@ -169,10 +169,22 @@ check_host() {
     file=/etc/dnf/automatic.conf
     if [ -e "$MUSTER_NEW/files$file" ] && [ ! -e "$MUSTER_OLD/files$file" ] && [ -e $file ] &&
         ! cmp -s $file "$MUSTER_NEW/files$file" && ! package_has_file dnf-automatic $file; then
-        echo "interrupts_work: the host's own settings in $file are replaced; list the packages that they exclude under \`manual_updates\`"
+        echo "interrupts_work: the host's own settings in $file are replaced, and \`security_updates\` decides on updates; list the packages that they exclude under \`manual_updates\`"
     fi
 }
 
+check_time() {
+    file=/etc/chrony/conf.d/muster.conf
+    grep -qs ^authselectmode "$MUSTER_NEW/files$file" && ! grep -qs ^authselectmode $file || return 0
+    effect="chrony also follows the cluster's sources of time, which are not authenticated"
+    if grep -rqsiE '^\s*authselectmode\s+(require|prefer|mix)' /etc/chrony /etc/chrony.conf; then
+        echo "opens_access: $effect, in spite of the host's \`authselectmode\`"
+    elif grep -rqsiE '^\s*(server|pool)\s.*\snts\b' /etc/chrony /etc/chrony.conf; then
+        echo "warning: $effect, if they disagree with its servers with NTS"
+    fi
+}
+
+check_time
 # Most changes are those of the list of nodes.
 grep -qE '^/etc/muster/baseline/(firewall.nft|sshd.conf|settings)$' "$MUSTER_CHANGED" || exit 0
 check_firewall

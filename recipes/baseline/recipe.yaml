@@ -7,6 +7,7 @@ systems:
       common: [nftables, iproute2, sudo]
       updates: [unattended-upgrades]
       updates_file: /etc/apt/apt.conf.d/52muster-updates
+      update_timers: []
       sshd: ssh
       chrony: chrony
       is_redhat: false
@@ -20,6 +21,7 @@ systems:
       common: [nftables, iproute, sudo, diffutils, policycoreutils-python-utils]
       updates: [dnf-automatic]
       updates_file: /etc/dnf/automatic.conf
+      update_timers: [dnf-automatic.timer]
       sshd: sshd
       chrony: chronyd
       is_redhat: true
@@ -69,7 +71,6 @@ let:
   closed_ports: "{{ group.listening.internal if vars.close_internal_ports else [] }}"
   public_ports: "{{ group.listening.declared | reject('in', let.closed_ports + let.own_sources | map(attribute='port') | list) | list }}"
   chrony_folder: { path: /etc/chrony.conf, content: "confdir /etc/chrony/conf.d\n", append: true, defer: true }
-  uses_dnf_timer: "{{ system.is_redhat and vars.security_updates }}"
   uses_ptp: "{{ vars.time and vars.ptp }}"
 
 check: { source: check.sh, timeout: 5m }
@@ -107,8 +108,10 @@ files:
   /etc/needrestart/conf.d/muster-baseline.conf: { template: needrestart.conf.j2 }
 features:
   time: { when: time, packages: [chrony] }
-  updates: { when: security_updates, packages: "{{ system.updates }}" }
-  dnf-timer: { when: uses_dnf_timer, units: { dnf-automatic.timer: } }
+  updates:
+    when: security_updates
+    packages: "{{ system.updates }}"
+    units: { "{{ item }}": { each: "{{ system.update_timers }}" } }
   ptp:
     when: uses_ptp
     packages: [linuxptp]

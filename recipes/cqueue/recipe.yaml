@@ -54,8 +54,9 @@ roles:
         files: [/etc/rabbitmq/rabbitmq.conf, /etc/rabbitmq/definitions.json]
         command: systemctl start rabbitmq-server; systemctl restart rabbitmq-server
       - { name: redis, files: [/etc/redis/redis.conf], command: systemctl restart redis-server }
-    units:
-      cqueue-frontend: { files: [/etc/muster/cqueue.env] }
+      - name: frontend
+        files: [/etc/systemd/system/cqueue-frontend.service, /etc/muster/cqueue.env]
+        command: systemctl daemon-reload && systemctl enable --quiet cqueue-frontend && systemctl restart cqueue-frontend
     health:
       ports: [5672, 6379]
       urls: ["http://{{ node.url_host }}:{{ vars.port }}/metrics"]

@@ -57,8 +57,8 @@ roles:
     check: { source: check.sh }
     units:
       # Prometheus notices changes of nodes.yml by itself.
-      prometheus-rules.path: { before: /usr/local/sbin/prometheus-rules load }
       prometheus: { files: [/etc/default/prometheus, /etc/prometheus/prometheus.yml] }
+      prometheus-rules.path: { before: /usr/local/sbin/prometheus-rules load }
     ensure:
       # Debian installs it along with Prometheus, and starts it without TLS.
       prometheus-unrequested-exporter:
@@ -155,7 +155,7 @@ roles:
     health: { command: test -s /var/lib/prometheus/node-exporter/muster.prom }
 
   grafana:
-    description: Grafana from its makers' repository, with the data source and two dashboards
+    description: Grafana, on Debian and Ubuntu from its makers' repository, with the data source and two dashboards
     optional: true
     needs: [server]
     vars:
@@ -163,12 +163,18 @@ roles:
       grafana_url: *url
     data:
       dashboards: { paths: /var/lib/grafana/grafana.db }
+    packages: "{{ [] if system.is_debian else ['grafana'] }}"
     repositories:
-      grafana: { source: "https://apt.grafana.com stable main", key: "https://apt.grafana.com/gpg.key", packages: [grafana] }
+      grafana:
+        each: "{{ ['stable'] if system.is_debian else [] }}"
+        source: "https://apt.grafana.com {{ item }} main"
+        key: https://apt.grafana.com/gpg.key
+        packages: [grafana]
     ports: [3000]
     files:
       /etc/grafana/muster.env: { template: grafana.env.j2, mode: "0600" }
-      /etc/systemd/system/grafana-server.service.d/settings.conf: { source: grafana.conf }
+      /etc/systemd/system/grafana-server.service.d/settings.conf: { template: grafana.conf.j2 }
+      /etc/grafana/muster-host.sh: { source: built-in/host.sh }
       /etc/grafana/provisioning/datasources/muster.yaml: { template: datasources.yaml.j2 }
       /etc/grafana/provisioning/dashboards/muster.yaml: { source: dashboards.yaml }
       /etc/grafana/muster/nodes.json: { source: dashboards/nodes.json }

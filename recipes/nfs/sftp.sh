@@ -11,12 +11,13 @@ used_key=/run/nfs-share-sftp.sha256
 
 case $1 in
 start)
-  selinux_require nfs 2050
+  selinux_require nfs 2050 ssh_chroot_rw_homedirs
   sha256sum $folder/host_key > $used_key
   share_serve_sftp 2050 /srv/nfs $folder/host_key $folder/authorized_keys -o PidFile=/run/nfs-share-sftp.pid
   ;;
 stop)
-  if ! unit_is_ending $unit && sha256sum --check --status $used_key; then exit; fi
+  # Releases before 0.5 have not recorded the key.
+  if ! unit_is_ending $unit && { [ ! -e $used_key ] || sha256sum --check --status $used_key; }; then exit; fi
   unit_end_processes $unit
   rm -f $used_key
   [ "$(systemctl is-system-running)" = stopping ] || selinux_require nfs

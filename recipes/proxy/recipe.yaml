@@ -53,12 +53,7 @@ roles:
     data:
       sites:
         kind: disposable
-        find: |
-          if [ -e /etc/caddy/Caddyfile ]; then
-            packaged=$(dpkg-query --show --showformat='${Conffiles}' caddy 2>/dev/null || true)
-            sum=$(md5sum < /etc/caddy/Caddyfile | cut -d ' ' -f 1)
-            echo "$packaged" | grep -q "$sum" || echo the sites in /etc/caddy/Caddyfile
-          fi
+        find: test ! -e /etc/caddy/Caddyfile || package_has_file caddy /etc/caddy/Caddyfile || echo the sites in /etc/caddy/Caddyfile
     packages: [caddy, apache2-utils, curl]
     ports: ["{{ vars.http_port }}", "{{ vars.https_port }}"]
     without_login:

@@ -151,7 +151,7 @@ impl Problem {
             Self::NoShell => "log in as an account that has a shell, and whose password has not expired",
             Self::NoSudo => "log in as root, or install `sudo` there",
             Self::SudoPassword => {
-                "run the command in a terminal, or name a secret with the password as `sudo_password`"
+                "run the command in a terminal, or name a secret with the password as `sudo_password`; `plan` does not run a secret's command"
             }
             Self::SudoPasswordWrong => "test it with `sudo -v` on the host",
             Self::SudoRefused => "allow the account `ALL` in the host's sudoers, or log in as root",

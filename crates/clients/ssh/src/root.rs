@@ -23,7 +23,8 @@ impl Session {
             (_, Some(password)) => {
                 let session = self.with_rights(Rights::Sudo(Some(password.clone())));
                 // Without further input, which `sudo` would read as a second password.
-                let raw = session.execute("/bin/sh -c :", tokio::io::empty()).await?;
+                let line = format!("{}\n", password.expose());
+                let raw = self.execute("sudo -k -S -p '' /bin/sh -c :", line.as_bytes()).await?;
                 if raw.code == Some(0) {
                     return Ok(session);
                 }

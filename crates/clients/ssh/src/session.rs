@@ -18,6 +18,11 @@ use crate::{Output, Problem, Resolved, SshError, Target};
 /// sshd allows 10 sessions by default (`MaxSessions`); one holds the connection, one may be idle, and one is reserved.
 const COMMANDS_MAX: usize = 7;
 
+/// Skips what `sudo` has left before the input: spaces, and also the password if it has not asked for it.
+const SUDO_WITH_PASSWORD: &str = r#"exec sudo -k -S -p '' /bin/sh -c 'until [ "$line" = start-of-input ]; do read -r line || exit; done; exec "$@"' sh "#;
+/// Some releases of sudo-rs read this much with the password, and drop it.
+const SUDO_BUFFER_BYTES: usize = 8192;
+
 /// A log-in to a host. Cheap to clone; the connection ends with the last clone.
 #[derive(Clone)]
 pub struct Session {
@@ -213,12 +218,12 @@ impl Session {
         let (prefix, password) = match &self.rights {
             Rights::Own => ("exec ", None),
             Rights::Sudo(None) => ("exec sudo -k -n ", None),
-            // Without `-k` it might not ask, and the password would be the first line of the input.
-            Rights::Sudo(Some(password)) => ("exec sudo -k -S -p '' ", Some(password)),
+            Rights::Sudo(Some(password)) => (SUDO_WITH_PASSWORD, Some(password)),
         };
         let mut child = self.multiplexed().arg(format!("{prefix}{line}")).spawn()?;
         if let Some((password, stdin)) = password.zip(child.stdin.as_mut()) {
-            stdin.write_all(format!("{}\n", password.expose()).as_bytes()).await.ok();
+            let padding = " ".repeat(SUDO_BUFFER_BYTES);
+            stdin.write_all(format!("{}\n{padding}start-of-input\n", password.expose()).as_bytes()).await.ok();
         }
         Ok(child)
     }

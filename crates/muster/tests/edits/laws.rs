@@ -148,8 +148,6 @@ pub(crate) fn entries_for(plan: &Value, place: &str) -> Vec<String> {
             entries.extend(text(&action["reason"]).contains("its size changes").then(|| "node resize".to_owned()));
             // The plan says that a node with failing checks runs all its reloads again.
             entries.extend(items(&action["failing"]).next().map(|_| "step reload[model-daemon and others]".to_owned()));
-            // Only a ready node takes tasks.
-            entries.extend(items(&action["failing"]).next().map(|_| "resource worker".to_owned()));
             entries.extend(items(&action["steps"]).map(|step| format!("step {}", text(step))));
         } else {
             entries.push(format!("other node {}", text(&action["verb"])));

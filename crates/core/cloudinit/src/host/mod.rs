@@ -55,6 +55,59 @@ mod tests {
         assert_eq!(run(&format!("{sshd}; has_systemd=false; sshd_ports")), "22\n2222\n");
     }
 
+    /// What `sshd_apply` does while the service listens on port 22.
+    fn applied(verb: &str, socket_state: &str, socket_port: u16) -> String {
+        run(&format!(
+            r#"has_systemd=true
+            sshd() {{ :; }}
+            ss() {{ [ "$2" != 'sport = :22' ] || echo LISTEN; }}
+            systemctl() {{
+                case $* in
+                'is-active ssh.socket') echo {socket_state} ;;
+                'is-active ssh.service') echo active ;;
+                'is-active sshd.socket') echo inactive ;;
+                *Accept*) echo no ;;
+                *Listen*) echo '[::]:{socket_port} (Stream)' ;;
+                is-* | reset-failed*) ;;
+                *) echo "$*" ;;
+                esac
+            }}
+            sshd_apply {verb} || echo refused"#
+        ))
+    }
+
+    #[test]
+    fn sshd_keeps_its_port_at_a_reload_and_beside_a_failed_socket() {
+        assert_eq!(applied("reload", "active", 22), "try-restart ssh.service\n");
+        assert_eq!(applied("reload", "active", 2222), "refused\n");
+        assert_eq!(applied("restart", "failed", 2222), "restart ssh.service\n");
+    }
+
+    #[test]
+    fn a_socket_is_found_that_starts_just_after_it_was_asked_for() {
+        let found = run(r#"has_systemd=true started=$(mktemp)
+            systemctl() {
+                case $* in
+                is-active*.socket) echo inactive | tee "$started" ;;
+                *sockets.target) test -s "$started" ;;
+                esac
+            }
+            sshd_socket
+            rm "$started""#);
+        assert_eq!(found, "ssh.socket\n");
+    }
+
+    #[test]
+    fn a_package_has_its_version_after_an_interrupted_installation() {
+        let versions = run(r#"export DPKG_ADMINDIR=$(mktemp -d)
+            for state in unpacked config-files; do
+                printf 'Package: a\nStatus: install ok %s\nVersion: 7\nArchitecture: all\n' $state >"$DPKG_ADMINDIR/status"
+                package_version a || echo none
+            done
+            rm -r "$DPKG_ADMINDIR""#);
+        assert_eq!(versions, "7\nnone\n");
+    }
+
     #[test]
     fn files_with_keys_have_tokens_and_wildcards() {
         let found = run("set -f; echo 'authorizedkeysfile .ssh/%u.%U /dev/nul?' | sshd_key_files root");

@@ -25,10 +25,10 @@ packages_install() (
     $command $option install "$@"
 )
 
-# package_version NAME: prints the installed version, and fails if there is none.
+# package_version NAME: prints the installed version, also after an interrupted installation, and fails if there is none.
 package_version() {
     if [ "$package_manager" = apt-get ]; then
-        dpkg-query -W -f '${db:Status-Status} ${Version}\n' "$1" | sed -n 's/^installed //p' | grep .
+        dpkg-query -W -f '${db:Status-Status} ${Version}\n' "$1" | sed '/^not-installed /d; /^config-files /d; s/.* //' | grep .
     else
         rpm --query --quiet --whatprovides "$1" && rpm --query --queryformat '%{VERSION}\n' --whatprovides "$1"
     fi 2>/dev/null

@@ -30,9 +30,13 @@ sshd_key_files() (
 # sshd_socket: prints the socket that systemd has for sshd, or is about to have in this boot.
 sshd_socket() (
     ${has_systemd:?} || exit
+    # This is asked first, since the socket may start between two questions.
+    systemctl is-active --quiet sockets.target && is_early=false || is_early=true
     for unit in ssh.socket sshd.socket; do
-        if [ "$(systemctl is-active $unit)" != inactive ] ||
-            { systemctl is-enabled --quiet $unit 2>/dev/null && ! systemctl is-active --quiet sockets.target; }; then
+        state=$(systemctl is-active $unit) || true
+        # The service listens by itself then.
+        if [ "$state" = failed ] && systemctl is-active --quiet "${unit%.*}.service"; then continue; fi
+        if [ "$state" != inactive ] || { $is_early && systemctl is-enabled --quiet $unit 2>/dev/null; }; then
             echo $unit
             exit
         fi
@@ -40,16 +44,26 @@ sshd_socket() (
     exit 1
 )
 
+socket_ports() { systemctl show --value --property=Listen "$1" | sed -n 's/.*:\([0-9]*\) .*/\1/p'; }
+
+# closed_ports: prints those TCP ports of the input on which nothing listens.
+closed_ports() {
+    sort -un | while read -r port; do
+        if listening=$(ss -Hlnt "sport = :$port") && [ -z "$listening" ]; then echo "$port"; fi
+    done
+}
+
 # sshd_ports: prints the ports of its settings and of its socket.
 sshd_ports() {
     {
         sshd_settings | sed -n 's/^port //p; s/^listenaddress .*://p'
-        if socket=$(sshd_socket); then systemctl show --value --property=Listen "$socket" | sed 's/ .*//; s/.*://'; fi
+        if socket=$(sshd_socket); then socket_ports "$socket"; fi
     } 2>/dev/null | grep -x '[0-9][0-9]*' | sort -un
 }
 
 # sshd_apply reload|restart [--no-block]: brings the settings into force, however sshd was started. Sessions stay open, and a server
-# that is off stays off. Only after a restart is it certain that the next connection gets the new settings.
+# that is off stays off. Only after a restart is it certain that the next connection gets the new settings, and only a restart
+# changes the ports of a socket.
 sshd_apply() (
     verb=$1
     shift
@@ -67,7 +81,14 @@ sshd_apply() (
     # Invalid settings would end a server that runs.
     if [ "$state" = active ] || [ -n "$pid" ]; then sshd_settings >/dev/null || exit; fi
 
-    if [ -n "$socket" ]; then
+    if [ -n "$socket" ] && [ "$verb" = reload ]; then
+        for port in $([ -z "$service" ] || socket_ports "$socket" | closed_ports); do
+            echo "sshd would move to port $port; make sure that it can be reached there, and restart $socket" >&2
+            exit 1
+        done
+        # Some releases of sshd lose the socket when they get a signal to reload.
+        [ -z "$service" ] || { systemctl reset-failed $service && systemctl try-restart "$@" $service; }
+    elif [ -n "$socket" ]; then
         # On Ubuntu, a generator gives the socket its ports. It cannot start while its service runs. A unit of its own finishes
         # this even if the caller is killed.
         both="$socket ${socket%.*}.service"

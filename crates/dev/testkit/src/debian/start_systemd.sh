@@ -17,10 +17,11 @@ ln -s pts/ptmx dev/ptmx
 
 mkdir -p "${cgroup:?}"
 echo 0 >"$cgroup/cgroup.procs"
-exec unshare --cgroup sh -ec '
+# The `env` of Rust's coreutils would stay the first process, so this uses the one outside.
+exec env -i container=other "$(command -v unshare)" --cgroup sh -ec '
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 pivot_root . mnt
 umount -l /mnt
 mount --make-rshared /
-exec env -i container=other setpriv --bounding-set=-audit_control,-audit_read,-sys_module,-sys_rawio,-sys_time,-syslog \
+exec setpriv --bounding-set=-audit_control,-audit_read,-sys_module,-sys_rawio,-sys_time,-syslog \
     /lib/systemd/systemd'

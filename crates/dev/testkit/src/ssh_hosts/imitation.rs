@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::SshHosts;
 use crate::{Running, Sandbox, debian};
 
-const TRAITS: &str = include_str!("traits.sh");
 const COMMON: &str = "chrony,needrestart,nftables,ufw,unattended-upgrades";
 const OF_RED_HAT: &str = "createrepo-c,dnf,firewalld,rpm";
 const IN_RUST: &str = "rust-coreutils,sudo-rs";
@@ -39,12 +38,17 @@ impl SshHosts {
             Some(image) => debian::layers_of(image, &Sandbox::new(program).with_images(), &packages),
             None => testing_release(&packages),
         };
-        Self::with_system(count, program, layers, &format!("{TRAITS}\n{function}"))
+        Self::with_system(count, program, layers, &format!("{}\n{function}", script("traits.sh")))
     }
+}
+
+fn script(name: &str) -> String {
+    fs_err::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/ssh_hosts").join(name))
+        .expect("it is part of the sources")
 }
 
 fn testing_release(packages: &str) -> String {
     let mut build = Command::new("sh");
-    build.args(["-c", include_str!("testing_release.sh"), "sh"]).arg(crate::images().join("testing")).arg(packages);
+    build.args(["-c", &script("testing_release.sh"), "sh"]).arg(crate::images().join("testing")).arg(packages);
     Running::start(build).wait_within(Duration::from_mins(30)).success().stdout.trim().to_owned()
 }

@@ -163,12 +163,16 @@ impl Trial<'_> {
         }
     }
 
-    fn check_plan(&mut self, plan: &Value, changes: Vec<Difference>) {
+    fn check_plan(&mut self, plan: &Value, mut changes: Vec<Difference>) {
         // Agents go on with the plan of a killed run, and a host that returns catches up.
         let previous = self.sequence.steps[..self.steps - 1].last().map(|step| &step.action);
         if matches!(previous, Some(Action::Up(Some(Fault::Kill(_) | Fault::Off)))) && !self.is_converged {
             return;
         }
+        // Only ready nodes take tasks, so the worker that an earlier plan has listed starts with the repair of its node.
+        changes.retain(|change| {
+            !(self.has_failed_run && change.kind == DifferenceKind::Extra && change.fact == "process muster worker")
+        });
         for change in laws::unplanned(plan, changes) {
             let entries = laws::entries_for(plan, &change.place).join(", ");
             self.report(Law::Plan, &change, format!("{}; planned: {entries}", change.details()));

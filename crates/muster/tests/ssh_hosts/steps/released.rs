@@ -35,6 +35,10 @@ fn after_released_up(test: impl FnOnce(&Lab)) {
 #[ignore = "soak released-agents"]
 fn an_upgrade_restarts_nothing_and_earlier_versions_return() {
     after_released_up(|lab| {
+        lab.hosts.run("a1", "touch /etc/apt/apt.conf.d/99needrestart");
+        lab.describe_used(&format!("hosts: [a1], {GROUP}, packages: [further]"));
+        assert_says(&lab.muster("plan"), &["may restart any service"]);
+
         write_recipe(lab, 2, "cron: { state: stopped }");
         assert_says(&lab.muster("up --yes"), &["need an agent of version 0.5", "nothing was changed"]);
         write_recipe(lab, 2, "");

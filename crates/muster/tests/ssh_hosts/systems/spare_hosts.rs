@@ -43,12 +43,14 @@ fn hosts_are_examined_and_tested_only_if_they_are_named_and_free() {
 fn survives_restarts(recipe: &str, count: u8, packages: &[&str], unit: &str) {
     let mut lab = imitation(Imitation::Ubuntu2404, count, packages);
     lab.sandbox = lab.sandbox.with_variable("MUSTER_SUDO_PASSWORD", lab.hosts.password().to_owned());
+    // Ganesha cannot export the overlay that is the root of these hosts.
+    lab.hosts.run("a1", "mkdir /data/nfs /srv/nfs && mount --bind /data/nfs /srv/nfs");
     let hosts = format!("n[1-{count}]");
     let test =
         lab.sandbox.start(&["recipe", "test", recipe, "--only=units", "--hosts", &hosts, "--allow-destroy", &hosts]);
     assert_says(&test.wait_within(Duration::from_mins(20)).success(), &[&format!("systemctl restart {unit}.service")]);
     for host in ["a1", "a2"] {
-        assert_eq!(lab.hosts.run(host, "grep -w fuse /proc/mounts; pgrep -af 'sshf[s]|internal-sft[p]'; true"), "");
+        assert_eq!(lab.hosts.run(host, "grep ' fuse[. ]' /proc/mounts; pgrep -af 'sshf[s]|internal-sft[p]'; true"), "");
     }
 }
 

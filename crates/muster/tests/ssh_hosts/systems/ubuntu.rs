@@ -45,7 +45,7 @@ fn the_plan_names_a_service_that_is_updated_with_a_new_package() {
     repository.add("store", &Package { version: "2", files: &files, ..Package::default() });
     repository.add("tool", &Package { fields: "Depends: store (>= 2)\n", ..Package::default() });
     lab.hosts.run("a1", "apt-get update");
-    lab.describe_used("hosts: [a1], packages: [tool]");
+    lab.describe_used("hosts: [admin@a1], packages: [tool]");
     assert_says(&lab.muster("plan").success(), &["may restart store.service"]);
 }
 
@@ -65,13 +65,13 @@ fn the_site_s_time_counts_while_nts_is_silent() {
     let lab = imitation(Imitation::Ubuntu2604, 2, &[SLURM]);
     lab.replace_program("a1", "systemd-detect-virt", "exit 1");
     lab.describe_used("hosts: [a1], recipe: baseline, vars: { time_servers: [10.91.0.12] }");
-    lab.muster("up --yes").success();
+    assert_says(&lab.muster("up --yes").success(), &["which are not authenticated"]);
     let warns = || lab.muster("status").to_string().contains("not synchronised");
     wait_for("the warning", PATIENCE, || warns().then_some(()));
 
     lab.hosts.run("a2", "printf 'allow\\nlocal\\n' >/etc/chrony/chrony.conf; systemctl restart chrony");
     lab.hosts.run("a1", "chronyc burst 4/4; chronyc waitsync 120 0 0 1");
-    assert!(!warns());
+    wait_for("the end of the warning", PATIENCE, || (!warns()).then_some(()));
 }
 
 #[test]

@@ -276,6 +276,17 @@ async fn checks_are_asked_at_the_address_that_was_dialled() {
 }
 
 #[tokio::test]
+async fn a_unit_is_not_checked_while_the_document_lacks_it() {
+    let world = World::new();
+    let (running, client) = world.enrolled().await;
+    rest(&mut client.apply(&order("#cloud-config\nruncmd: ['true']\n")).await.unwrap()).await;
+    let check = Check { kind: CheckKind::Unit { name: "later.path".to_owned() }, timeout_ms: 0, stable_ms: 0 };
+    let events = rest(&mut client.checks(&[check]).await.unwrap()).await;
+    assert_eq!(events.last().unwrap().state, CheckState::Passed);
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_dropped_stream_gives_its_place_back() {
     let world = World::new();
     let limits = AgentLimits { connections: 2, ..AgentLimits::default() };

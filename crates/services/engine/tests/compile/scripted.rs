@@ -64,7 +64,7 @@ fn scripts_are_read_as_the_typed_steps_that_they_stand_for() {
 #[test]
 fn built_in_recipes_with_new_kinds_still_suit_an_older_agent() {
     let compiled = super::common::compiled(
-        "cluster: lab\ngroups: { a: { recipe: [monitoring/server, registry/server], image: debian-12, vars: { cleanup: daily } } }",
+        "cluster: lab\ngroups: { a: { recipe: [monitoring/server, registry/server, slurm/head, slurm/compute], image: debian-12, vars: { cleanup: daily } } }",
     );
     let [older, current] = [StepsVersion::with_scripts(), StepsVersion::CURRENT].map(|steps_version| {
         let mut members = members(&compiled);

@@ -5,7 +5,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::hosts::examination::{HostExamination, examine, host_names};
-use muster_doc::Tree;
+use muster_doc::{Span, Tree};
 use muster_spec::GroupSpec;
 use muster_types::shell::quote;
 
@@ -81,7 +81,14 @@ impl SpareHosts {
             settings.push((setting, Tree::text(&secret, span)));
             secrets.push((secret, Tree::text(format!("env:{variable}"), span)));
         }
-        cluster.merged(&Tree::map([("ssh", Tree::map(settings, span)), ("secrets", Tree::map(secrets, span))], span))
+        cluster.merged(&Tree::map(
+            [
+                ("ssh", Tree::map(settings, span)),
+                ("secrets", Tree::map(secrets, span)),
+                ("all", node_names(groups, span)),
+            ],
+            span,
+        ))
     }
 
     /// The commands of the test get the passwords in their environment.
@@ -98,6 +105,15 @@ impl SpareHosts {
         all.into_iter()
             .filter_map(|(setting, variable, password)| Some((setting, variable, password.as_ref()?.expose())))
     }
+}
+
+/// The settings that let hosts resolve the names of nodes. Tests rely on that, since sandbox nodes do.
+fn node_names(groups: &[GroupSpec], span: Span) -> Tree {
+    let members: Vec<String> = groups.iter().map(|group| format!("members('{}')", group.name)).collect();
+    let each = Tree::text(format!("{{{{ {} }}}}", members.join(" + ")), span);
+    let lines = Tree::seq(vec![Tree::text("{{ item.address }} {{ item.name }}", span)], span);
+    let entry = Tree::map([("each", each), ("lines", lines)], span);
+    Tree::map([("files", Tree::map([("/etc/hosts", entry)], span))], span)
 }
 
 fn size(group: &GroupSpec) -> usize {

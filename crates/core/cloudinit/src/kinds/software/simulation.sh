@@ -3,17 +3,22 @@
 set -f
 export LC_ALL=C
 
+# NAME: the input has the files of this package.
+name_active_unit() {
+    ${has_systemd:?} || return 0
+    sed -n 's,.*/systemd/system/\([^/@]*\.service\)$,\1,p' | while read -r unit; do
+        if systemctl is-active --quiet "$unit"; then echo "restarts $1 $unit" && break; fi
+    done
+}
+
 # Fails if apt cannot install the arguments. Without its caches, apt writes no file.
 simulate() {
     plan=$(apt-get --simulate --quiet --allow-downgrades -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
         -o Dir::Log::Planner= install -- "$@" 2>/dev/null) || return
     printf '%s\n' "$plan" | sed -n 's/^Remv \([^ ]*\).*/removes \1/p'
-    ${has_systemd:?} || return 0
     for name in $(printf '%s\n' "$plan" | sed -n 's/^Inst \([^ ]*\) \[.*/\1/p'); do
         case " $*" in *" $name="*) continue ;; esac
-        for unit in $(dpkg-query --listfiles "$name" | sed -n 's,.*/systemd/system/\([^/@]*\.service\)$,\1,p'); do
-            if systemctl is-active --quiet "$unit"; then echo "restarts $name $unit" && break; fi
-        done
+        dpkg-query --listfiles "$name" | name_active_unit "$name"
     done
 }
 
@@ -22,7 +27,7 @@ with_apt() {
     for package; do
         name=${package%%[=/]*}
         case $package in *=*) new=${package#*=} ;; *) new='*' ;; esac
-        old=$(dpkg-query -W -f '${db:Status-Status} ${Version}\n' "$name" 2>/dev/null | sed -n 's/^installed //p')
+        old=$(package_version "$name")
         # shellcheck disable=SC2254
         case $old in
         '') ;;
@@ -31,6 +36,7 @@ with_apt() {
         esac
         missing="$missing $package"
     done
+    if [ -n "$missing" ] && ${runs_needrestart:-false} && [ -e /etc/apt/apt.conf.d/99needrestart ]; then echo needrestart; fi
     # shellcheck disable=SC2086
     if [ -z "$missing" ] || simulate $missing; then return; fi
 
@@ -55,9 +61,14 @@ with_dnf() {
         /^[^ ]/ || NF == 0 { section = $1; next }
         $1 == "replacing" { sub(/\.[^.]*$/, "", $2); if ($2 != name) print "removes", $2; next }
         /^ [^ ]/ { name = $1; if (NF < 3) { getline rest; $0 = $0 rest } }
+        section == "Upgrading:" && /^ [^ ]/ { print "updates", name }
         section == "Downgrading:" && /^ [^ ]/ { print "downgrades", name, $3 }' |
         while read -r verb name new; do
-            echo "$verb $name ${new:+$(rpm --query --queryformat '%{EVR}' "$name") $new}"
+            case "$verb $*" in
+            updates*" $name="*) ;;
+            updates*) rpm --query --list "$name" | name_active_unit "$name" ;;
+            *) echo "$verb $name ${new:+$(rpm --query --queryformat '%{EVR}' "$name") $new}" ;;
+            esac
         done
 }
 
