@@ -101,8 +101,10 @@ fn observe(
 
 /// The variables by which tests can be narrowed. Values other than numbers may be private, and are left out.
 fn settings() -> Vec<String> {
+    const ONLY_FOR_OUTPUT: [&str; 2] = ["MUSTER_LOG", "MUSTER_EDITS_SHRINK_MINUTES"];
+
     let setting = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.to_str().filter(|name| name.starts_with("MUSTER_") && *name != "MUSTER_LOG")?;
+        let name = name.to_str().filter(|name| name.starts_with("MUSTER_") && !ONLY_FOR_OUTPUT.contains(name))?;
         let number: Option<u64> = value.to_str().and_then(|value| value.parse().ok());
         Some(number.map_or_else(|| name.to_owned(), |number| format!("{name}={number}")))
     });
