@@ -191,6 +191,48 @@ fn gislab_reports_all_sessions_of_logind() {
     shows("");
 }
 
+#[test]
+#[ignore = "soak recipes"]
+fn gislab_limits_requests_as_set_and_reboots_after_the_last_session() {
+    let file = "cluster: lab
+groups:
+  server: { recipe: gislab/server, image: debian-12, cloud_init: { packages: [haproxy] }, vars: {} }
+  client: { recipe: gislab/client, image: debian-12, cloud_init: { packages: [dbus, libpam-systemd], users: [{ name: ada }] } }
+";
+    let sandbox = running(file);
+    // A map server that takes as many seconds as its path says.
+    let server =
+        r#"read -r _ path _; sleep "0$(echo "$path" | tr -dc 0-9)"; printf "HTTP/1.0 200 OK\r\n\r\n"; cat >/dev/null"#;
+    on(
+        &sandbox,
+        "client-1",
+        &format!("printf %s '{server}' >/root/map; systemd-run systemd-socket-activate --inetd -al 91 sh /root/map"),
+    );
+    let answer = |seconds: u8| {
+        let ask = format!(
+            r#"bash -c 'exec 3<>/dev/tcp/127.0.0.1/90; printf "GET /{seconds} HTTP/1.0\r\n\r\n" >&3; head -n 1 <&3' || true"#
+        );
+        on(&sandbox, "server-1", &ask)
+    };
+    wait_for("the map server", PATIENCE, || answer(0).contains("200").then_some(()));
+    assert!(answer(55).contains("200"));
+    sandbox.write("cluster.yaml", &file.replace("{}", "{ request_timeout: 2s }"));
+    sandbox.muster(&["up", "--yes"]).success();
+    wait_for("the shorter limit", PATIENCE, || answer(4).contains("504").then_some(()));
+
+    on(
+        &sandbox,
+        "client-1",
+        "touch /run/before; systemd-run --uid=ada -E XDG_SESSION_CLASS=user -p PAMName=login sleep 9999",
+    );
+    on(&sandbox, "client-1", "until loginctl list-sessions | grep -q ada; do sleep 0.1; done");
+    sandbox.muster(&["node", "reboot", "client-1", "--when-idle", "--yes"]).success();
+    on(&sandbox, "client-1", "sleep 8; test -e /run/before && loginctl terminate-user ada");
+    wait_for("the reboot", PATIENCE, || {
+        (sandbox.muster(&["exec", "client-1", "--", "test", "!", "-e", "/run/before"]).code == 0).then_some(())
+    });
+}
+
 const SITE: &str = "cluster: site
 groups:
   head: { recipe: [slurm/head, nfs/server BASELINE], image: debian-12 }

@@ -102,6 +102,19 @@ fn a_check_refuses_or_asks_before_the_first_change() {
 }
 
 #[test]
+fn a_check_without_a_result_needs_consent_for_protected_data() {
+    let sandbox = cluster_with(&format!("{RECIPE}data: {{ rows: {{ paths: /srv/rows }} }}\n"));
+    set_vars(&sandbox, "text: two");
+    answer(&sandbox, "b-1", "exit 7");
+    let refused = sandbox.muster(&["up", "--yes"]);
+    assert!(refused.code != 0 && refused.to_string().contains("--allow-destroy"), "{refused}");
+    assert_eq!(loaded(&sandbox, "a-1"), "one 1");
+
+    sandbox.muster(&["up", "--yes", "--allow-destroy", "b-1"]).success();
+    assert_eq!(loaded(&sandbox, "b-1"), "one 1, two 1");
+}
+
+#[test]
 fn a_risk_that_grows_after_the_plan_leaves_the_node_ready() {
     let sandbox = cluster_with(RECIPE);
     set_vars(&sandbox, "text: two");

@@ -98,6 +98,8 @@ fn open_and_close(machines: &Machines, extent: Extent) {
     muster("plan --detailed-exitcode").success();
     assert!(rules()[0].contains("1:65535") && rules()[2].contains("1-65535"));
     sandbox.write("cluster.yaml", &file);
+    muster("up --yes --limit n-2").success();
+    assert!(rules()[0].contains("1:65535"), "an excluded node loses no rule");
     muster("up --yes").success();
     assert_eq!(rules(), pair);
 

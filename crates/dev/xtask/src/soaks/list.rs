@@ -182,7 +182,7 @@ pub const SOAKS: &[Soak] = &[
         sources: &[PROGRAM, SANDBOX, RECIPES],
         work: Work::Tests(Tests::new(
             "--workspace --test recipes",
-            &["catalogue::", "tools::", "administration::gislab_reports", "--skip", "debian_13"],
+            &["catalogue::", "tools::", "administration::gislab_", "--skip", "debian_13"],
         )),
     },
     Soak {
