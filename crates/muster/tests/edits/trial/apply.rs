@@ -195,7 +195,7 @@ impl Trial<'_> {
         let can_wait = is_host_off && self.access_beyond_file().is_subset(&self.ended_access);
         // The nodes may have completed a command of a killed run, which only a new machine takes back.
         let mut earlier = self.sequence.steps[..self.steps - 1].iter();
-        let has_run_commands = output.stderr.contains("requires the node to be replaced")
+        let has_run_commands = output.to_string().contains("requires the node to be replaced")
             && earlier.any(|step| matches!(step.action, Action::Up(Some(Fault::Kill(_))) | Action::Restore));
         let needs_two_runs = output.stdout.contains("apply `vpn` in a run of its own") && self.edits_more_than_vpn();
         // A restored state does not know the data that a recipe has written since the backup.
