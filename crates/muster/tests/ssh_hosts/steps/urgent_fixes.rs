@@ -36,6 +36,20 @@ fn an_excluded_node_gets_only_revocations_until_a_run_selects_it() {
 }
 
 #[test]
+fn a_withheld_password_returns_with_the_former_file() {
+    let lab = Lab::new(2);
+    let up = |settings: &str, options: &str| {
+        lab.describe_used(&format!("hosts: [a1, a2], users: {{ bob: {{ lock_passwd: false, {settings} }} }}"));
+        lab.muster(&format!("up --yes{options}")).success();
+        lab.hosts.run("a2", "grep ^bob /etc/shadow").contains("$6$s$hash")
+    };
+    let former = "hashed_passwd: $6$s$hash, ssh_authorized_keys: [ssh-ed25519 AAAB laptop]";
+    assert!(up(former, ""));
+    assert!(!up("ssh_authorized_keys: [ssh-ed25519 AAAC desktop]", " --limit web-1"));
+    assert!(up(former, ""));
+}
+
+#[test]
 #[ignore = "soak bad-edits"]
 fn a_rollback_skips_hosts_with_faults_of_their_own() {
     let lab = Lab::new(3);

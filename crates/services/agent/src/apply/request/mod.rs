@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, StepOutcome};
-use muster_cloudinit::{CloudConfig, Purpose, parse_document};
+use muster_cloudinit::{CloudConfig, Purpose, StepKind, parse_document};
 use muster_types::Generation;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
@@ -164,6 +164,8 @@ impl Shared {
         let (facts, _) = self.progress(&order.request.origins);
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, mut document, mut warnings, done_before } = order;
+        let passwords = document.steps.iter().filter(|step| matches!(step.kind, StepKind::Password(_)));
+        let passwords: Vec<String> = passwords.map(|step| step.id.to_string()).collect();
         let mut restricted = Vec::new();
         if request.withholds_access {
             restricted = self.withheld().map_err(ApplyRefusal::Journal)?.restrict(&mut document);
@@ -207,6 +209,10 @@ impl Shared {
             self.end_withholding().map_err(ApplyRefusal::Journal)?;
         }
         state.restricted = restricted;
+        // A password is set only once, so one that is withheld must not count as done when the file gives it again.
+        for id in passwords.iter().filter(|id| document.step(id).is_none()) {
+            state.journal.due(id).map_err(ApplyRefusal::Journal)?;
+        }
         if reload {
             // Recorded in the journal first, so that these steps run even after a crash.
             for step in document.steps.iter().filter(|step| step.purpose() == Purpose::Service) {
