@@ -7,7 +7,7 @@ edition: 2027
 provider: qemu
 vars: { users: [{ name: student, uid: 2001 }] }
 all:
-  packages: [needrestart, dpkg-repack]
+  packages: [needrestart]
   files: { /etc/needrestart/conf.d/automatic.conf: '$nrconf{restart} = "a";' }
 groups:
   head: { recipe: slurm/head, size: { memory: 1G } }
@@ -18,8 +18,12 @@ const JOB: &str = "cd /home/student
     runuser -u student -- sbatch --no-requeue --mem=50 --wrap 'set -e; until ls | grep -qx end; do date; date >>~/dates; sleep 1; done'
     until test -s dates; do sleep 1; done";
 
-const UPDATE: &str = "cd /tmp; dpkg-repack --deb-option=-Znone libc6
-    DEBIAN_FRONTEND=noninteractive apt-get -y --allow-downgrades install --reinstall ./libc6_*.deb 2>&1";
+/// The machines reach no mirror, so this packs the installed files again.
+const UPDATE: &str = "cd /tmp; mkdir -p libc6/DEBIAN
+    find $(dpkg --listfiles libc6 | grep -v ^/usr/share) -maxdepth 0 ! -xtype d | xargs cp -a --parents -t libc6
+    dpkg --status libc6 | grep -E '^(Package|Version|Architecture|Multi-Arch|Depends|Maintainer|Description):' >libc6/DEBIAN/control
+    dpkg-deb -Znone --build libc6
+    DEBIAN_FRONTEND=noninteractive apt-get -y --allow-downgrades install --reinstall ./libc6.deb 2>&1";
 
 #[test]
 #[ignore = "soak systems"]
