@@ -3,6 +3,7 @@
 mod admission;
 mod enrolment;
 mod example_part;
+mod host_functions;
 mod impostors;
 mod raw;
 mod renewal;
