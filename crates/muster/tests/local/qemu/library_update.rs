@@ -20,7 +20,7 @@ const JOB: &str = "cd /home/student
 
 /// The machines reach no mirror, so this packs the installed files again.
 const UPDATE: &str = "cd /tmp; mkdir -p libc6/DEBIAN
-    find $(dpkg --listfiles libc6 | grep -v ^/usr/share) -maxdepth 0 ! -xtype d | xargs cp -a --parents -t libc6
+    find $(dpkg --listfiles libc6 | grep -v ^/usr/share) -maxdepth 0 ! -xtype d | tar -c -T - | tar -x -C libc6
     dpkg --status libc6 | grep -E '^(Package|Version|Architecture|Multi-Arch|Depends|Maintainer|Description):' >libc6/DEBIAN/control
     dpkg-deb -Znone --build libc6
     DEBIAN_FRONTEND=noninteractive apt-get -y --allow-downgrades install --reinstall ./libc6.deb 2>&1";
