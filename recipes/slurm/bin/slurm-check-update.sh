@@ -17,8 +17,8 @@ fail() {
 
 [ "$roles" != " storage " ] || exit 0
 [ "${package_manager?}" = apt-get ] && package=slurm-client || package=slurm
-installed=$(package_version $package)
-next=$(package_update $package)
+installed=$(package_version "$package")
+next=$(package_update "$package")
 next=${next%%[!0-9.]*}
 [ -n "$next" ] && [ "$(release_number "$next")" != "$(release_number "$installed")" ] || exit 0
 

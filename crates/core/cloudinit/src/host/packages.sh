@@ -22,7 +22,7 @@ packages_refresh() (
 packages_install() (
     command=$(package_command) || exit
     [ "$package_manager" = apt-get ] && option=--no-install-recommends || option=--setopt=install_weak_deps=False
-    $command $option install "$@"
+    $command "$option" install "$@"
 )
 
 # package_version NAME: prints the installed version, also after an interrupted installation, and fails if there is none.

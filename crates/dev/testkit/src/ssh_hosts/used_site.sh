@@ -65,6 +65,7 @@ systemctl --quiet --root=/ mask ldconfig.service getty.target systemd-journald-a
 rm -f /etc/cron.d/* /etc/cron.daily/* /usr/sbin/sendmail
 SYSTEM
 if [ -s traits ]; then
+    # shellcheck disable=SC2016 # The inner shell expands it.
     unshare --mount sh -ec 'mount -t proc -o ro proc memory/root/proc; mount --rbind /dev memory/root/dev
         env -i PATH=/usr/sbin:/usr/bin HOME=/root SYSTEMCTL_SKIP_SYSV=1 chroot memory/root sh -euc "$(cat traits)"'
 fi

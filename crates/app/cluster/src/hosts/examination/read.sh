@@ -14,4 +14,4 @@ if grep -qsw memory /sys/fs/cgroup/cgroup.controllers; then has cgroup2; fi
 if command -v needrestart >/dev/null; then has needrestart; fi
 if [ -e /var/lib/muster-host ] || [ -e /var/lib/muster ]; then has cluster; fi
 allows_programs /usr/local/lib/muster || has noexec_agent
-allows_programs /var/lib/slurm/slurmd && allows_programs /var/spool/slurm/d || has noexec_jobs
+if ! allows_programs /var/lib/slurm/slurmd || ! allows_programs /var/spool/slurm/d; then has noexec_jobs; fi
