@@ -193,6 +193,10 @@ impl Lab {
         if self.machines == Machines::Sandbox {
             snapshot.add_published_ports();
         }
+        if self.machines == Machines::Used {
+            // The second host cannot be asked for its address while it is off.
+            snapshot.replace_addresses(&[("10.91.0.12".to_owned(), "<eth0 of a-2>".to_owned())].into());
+        }
         snapshot
     }
 

@@ -153,7 +153,7 @@ impl Snapshot {
     }
 
     /// Which address a node gets depends on the order of creation. An address that no node has stays as it is.
-    fn replace_addresses(&mut self, names: &BTreeMap<String, String>) {
+    pub(crate) fn replace_addresses(&mut self, names: &BTreeMap<String, String>) {
         let name_of = |found: &Captures<'_>| names.get(&found[0]).cloned().unwrap_or_else(|| found[0].to_owned());
         for fields in self.0.values_mut().flat_map(|facts| facts.0.values_mut()) {
             for (_, value) in fields.iter_mut().filter(|(name, _)| matches!(**name, "content" | "addresses")) {
