@@ -78,17 +78,17 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
 fn nodes_come_for_work_and_leave_when_there_is_none() {
     require_nodes();
     let sandbox = new_sandbox();
-    let file = "cluster: tide\ngroups:\n  desk:\n  hand: { count: 0..2, scale: { by: queue, idle: 1s } }\n";
+    let file = "cluster: tide\ngroups:\n  desk:\n  gate:\n  hand: { count: 0..2, scale: { by: queue, idle: 1s } }\n";
     sandbox.write("tide.yaml", file);
     let serving = Serving::start(&sandbox, &[]);
     sandbox.muster(&["up", "tide.yaml"]).success();
-    assert_eq!(nodes(&sandbox), ["desk-1"]);
+    assert_eq!(nodes(&sandbox), ["desk-1", "gate-1"]);
     // An excluded node neither holds the controller up, nor gets its edit from it.
     sandbox.write("tide.yaml", &file.replace("desk:", "desk: { files: { /etc/edited: new } }"));
     sandbox.muster(&["up", "tide.yaml", "--yes", "--limit", "!desk-1"]).success();
     let ran = sandbox.muster(&["task", "submit", "--wait", "--", "hostname"]).success();
     assert_eq!(ran.stdout, "hand-1\n", "{ran}");
-    wait_for("the node to leave", PATIENCE, || (nodes(&sandbox) == ["desk-1"]).then_some(()));
+    wait_for("the node to leave", PATIENCE, || (nodes(&sandbox) == ["desk-1", "gate-1"]).then_some(()));
     sandbox.muster(&["exec", "desk-1", "--", "test", "!", "-e", "/etc/edited"]).success();
     serving.end().success();
 }
