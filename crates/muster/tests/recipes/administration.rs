@@ -202,7 +202,7 @@ groups:
     let sandbox = running(file);
     // A map server that takes as many seconds as its path says.
     let server =
-        r#"read -r _ path _; sleep "0$(echo "$path" | tr -dc 0-9)"; printf "HTTP/1.0 200 OK\r\n\r\n"; cat >/dev/null"#;
+        r#"read -r _ path _; sleep "0$(echo "$path" | tr -dc 0-9)"; printf "HTTP/1.0 200 OK\r\n\r\n"; read -r _"#;
     on(
         &sandbox,
         "client-1",
