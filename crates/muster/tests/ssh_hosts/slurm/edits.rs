@@ -143,7 +143,15 @@ fn research_jobs_hold_up_a_takeover_and_an_update() {
     site.muster("node update compute-1 --when-idle --yes").success();
     site.hosts.run("n-2", "slurm-when-idle continue; command -v bindfs");
     site.until("sinfo -h -o %T", "draining");
+
+    // A session counts as work too.
+    let log_in = r#"systemd-run --unit person sh -c '
+            until test -e /run/leave; do sleep 1; done | script -qc "login -f root" /dev/null'
+        timeout 30 sh -c 'until who | grep root; do sleep 1; done'"#;
+    site.hosts.run("n-2", log_in);
     site.student("scancel 1");
+    site.until("sinfo -h -o %T", "drained");
+    site.hosts.run("n-2", "slurm-when-idle continue; command -v bindfs && touch /run/leave");
     site.until("sinfo -h -o %T", "idle");
     assert_eq!(site.student("srun -D / dpkg-query -W bindfs"), "bindfs\t99\n");
 }
