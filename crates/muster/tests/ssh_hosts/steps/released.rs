@@ -38,6 +38,7 @@ fn an_upgrade_restarts_nothing_and_earlier_versions_return() {
         lab.hosts.run("a1", "touch /etc/apt/apt.conf.d/99needrestart");
         lab.describe_used(&format!("hosts: [a1], {GROUP}, packages: [further]"));
         assert_says(&lab.muster("plan"), &["may restart any service"]);
+        lab.describe_used(&format!("hosts: [a1], {GROUP}"));
 
         write_recipe(lab, 2, "cron: { state: stopped }");
         assert_says(&lab.muster("up --yes"), &["need an agent of version 0.5", "nothing was changed"]);
