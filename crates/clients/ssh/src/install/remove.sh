@@ -37,6 +37,7 @@ fi
 before_deletion || exit $?
 if [ -d "$data/vpn" ] && [ -x "$program" ]; then "$program" vpn-tunnel --stop "$data/vpn" 9<&- || exit 1; fi
 rm -rf "$data" "${program%/*}" /run/muster-services /run/systemd/system/*.d/muster-service.conf
+rm -f /etc/needrestart/conf.d/muster-agent.conf
 # An agent that was not running has left these, with which systemd would skip each start of the unit.
 for path in /etc/systemd/system/*.d/muster-service-*.conf /run/systemd/system/*.d/muster-service-*.conf; do
     [ -e "$path" ] || continue

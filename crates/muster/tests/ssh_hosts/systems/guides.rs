@@ -65,6 +65,7 @@ fn follow_guides(system: Imitation) {
     for host in ["a1", "a2"] {
         let left = "grep slurm-shares /proc/mounts; ss -Hlnt 'sport = 2051'; nft list ruleset | grep -E 'muster|1-65535'; true";
         assert_eq!(lab.hosts.run(host, left), "");
+        lab.hosts.run(host, "test ! -e /etc/needrestart/conf.d/muster-agent.conf");
         lab.wait_login(host);
     }
 }
