@@ -308,7 +308,7 @@ fn a_revert_takes_a_new_export_back_and_returns_no_ended_one() {
     let fail_with = |export: &str| {
         setup.sandbox.write("cluster.yaml", &file(export, "ensure: { broken: { test: 'false', command: 'false' } }"));
         let failed = setup.muster("up --yes");
-        assert!(failed.code != 0 && failed.to_string().contains("revert"), "{failed}");
+        assert!(failed.code != 0 && failed.to_string().contains("was not applied"), "{failed}");
         assert_eq!(setup.sh("store-1", "exportfs"), "", "{failed}");
     };
 
