@@ -250,8 +250,7 @@ fn used_hosts(program: &Path) -> SshHosts {
     }
     copy(&SOFTWARE, &hosts.repository().folder().join("software"));
     for host in ["a1", "a2"] {
-        // Their dpkg does not flush its files, which a power cut would leave empty.
-        hosts.run(host, "dpkg --install /run/repository/model-legacy_1_all.deb && sync --file-system /");
+        hosts.run(host, "dpkg --install /run/repository/model-legacy_1_all.deb");
     }
     hosts
 }

@@ -191,6 +191,10 @@ pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<D
             ["answer", "of", package @ ("model-tool" | "model-driver" | "vendor-licence"), _] => {
                 words.contains(package)
             }
+            // A site that was edited by hand stays, and so is still served.
+            ["answer", "of", "nginx", "8081", _] | ["port", "tcp", "8081"] => {
+                words.contains("/etc/nginx/conf.d/shop.conf")
+            }
             ["mount", path] => words.contains(path),
             _ => false,
         }

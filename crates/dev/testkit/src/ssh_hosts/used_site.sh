@@ -43,6 +43,9 @@ echo 'KexAlgorithms curve25519-sha256' >/etc/ssh/sshd_config.d/speed.conf
 [ ! -e /etc/nginx ] || sed -i 's/^worker_processes .*/worker_processes 1;/' /etc/nginx/nginx.conf
 echo 'deb [trusted=yes] file:/run/repository bookworm main' >/etc/apt/sources.list
 
+# Unlike that of a real host, the image's dpkg flushes nothing, so a power cut would leave its files empty.
+sed -i /^force-unsafe-io/d /etc/dpkg/dpkg.cfg.d/*
+
 mkdir /data
 printf '# Edited by hand.\n/dev/sdb  /data  ext4  defaults,nofail  0 0\n' >/etc/fstab
 cat >/lib/systemd/system/mount-disks.service <<UNIT
