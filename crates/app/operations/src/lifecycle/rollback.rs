@@ -67,6 +67,7 @@ async fn compile(number: Option<u64>, context: &Context) -> Result<Compiled, Fai
         context.reporter.warning(&message);
     }
     let mut compiled = with_current_sizes(&history, version.number, &record, context).await?;
+    compiled.has_worked = version.is_good();
 
     let applied = history.index.ancestry().next().map_or(0, |applied| applied.number);
     let has_edition = |file: &Compiled| file.spec.defaults.prune;

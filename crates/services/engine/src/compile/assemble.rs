@@ -120,6 +120,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         path: source.path,
         files: BTreeMap::new(),
         is_rollback: false,
+        has_worked: false,
         version: None,
         retained: retained.clone(),
         keeps_edition: false,

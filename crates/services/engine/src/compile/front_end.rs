@@ -108,6 +108,7 @@ impl<'a> ClusterBuilder<'a> {
             path: self.path,
             files: BTreeMap::new(),
             is_rollback: false,
+            has_worked: false,
             version: None,
             retained: super::Retained::default(),
             keeps_edition: false,

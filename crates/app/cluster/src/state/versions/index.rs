@@ -175,7 +175,7 @@ impl Version {
         }
     }
 
-    fn is_good(&self) -> bool {
+    pub fn is_good(&self) -> bool {
         matches!(self.result, VersionResult::Succeeded | VersionResult::Unknown)
             || self.is_limited && self.result == VersionResult::Partial
     }

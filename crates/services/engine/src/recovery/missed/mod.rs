@@ -80,10 +80,14 @@ impl Missed {
     /// A node whose document a restored state does not know may have given access since, which must stay.
     pub fn needs_revocation(&self, status: &StatusReply) -> bool {
         let Some(config) = &status.config else { return false };
+        // A revert or an earlier revocation may have left a replacement of ended access.
+        let may_differ =
+            config.hash != self.hash || status.parts.contains_key(REVOKED_PART) || !status.drifted.is_empty();
+        // The agent's confirmation does not cover files of rights, which take a second request.
+        let is_complete = self.is_revoked && self.is_confirmed_by(status);
         self.losing.is_some()
-            // A revert or an earlier revocation may have left a replacement of ended access.
-&& (config.hash != self.hash || status.parts.contains_key(REVOKED_PART) || !status.drifted.is_empty())
-            && !self.is_confirmed_by(status)
+            && may_differ
+            && !is_complete
             && (!self.is_restored || self.possible.contains(&config.hash))
     }
 

@@ -32,11 +32,8 @@ impl Engine {
         let generation = self.hold(&record.cluster).await?.check()?;
         let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
         let problems = send(&self.config, record, &request).await;
-        let Some(&address) = record
-            .addresses
-            .first()
-            .filter(|_| (missed.is_reverted || missed.is_excluded) && needs_steps(record, missed))
-        else {
+        let gets_document = missed.approval.as_ref().is_some_and(|approval| approval.is_last);
+        let Some(&address) = record.addresses.first().filter(|_| !gets_document && needs_steps(record, missed)) else {
             return Ok(problems);
         };
 

@@ -39,6 +39,9 @@ impl TrialAgent<'_> {
             let answer = self.order(order.clone()).await;
             match &answer {
                 Ok(TrialStage::Reverting) => heard_at = Instant::now(),
+                // An agent ignores orders during a revert, and may answer with the result of that.
+                Ok(TrialStage::Reverted | TrialStage::Refused(_) | TrialStage::Failed(_))
+                    if matches!(order, TrialOrder::Begin(_)) => {}
                 Err(error) if error.is_temporary() && heard_at.elapsed() < silence_max => {}
                 _ => return answer,
             }

@@ -75,7 +75,7 @@ impl Engine {
         }
         let is_unfinished = prepared.observation.records.values().any(|record| record.trial.is_some());
         rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
-        rollout.is_rollback = files.new.is_rollback;
+        rollout.has_worked = files.new.has_worked;
         rollout.restores_access = files.restores_access;
         if let Some(former) = files.former.filter(|_| !rollout.groups.is_empty()) {
             let lasting = edited_ways_in(former, files.new).into_iter();
@@ -341,13 +341,17 @@ impl<'a> Planner<'a> {
         if action.verb == Verb::Replace {
             return !self.engine.config.policy.replace.contains(&action.node);
         }
-        // After an unfinished rollout, the record may show the former document before the node has returned to it.
-        let config = self.prepared.replies.get(&action.node).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
-        if record.trial.is_some() && config.is_some_and(|config| config.hash != *hash) {
+        if self.has_unrecorded_document(record) {
             return true;
         }
         let has_document = |members| self.files.new.render(&action.node, members).is_ok_and(|new| new.hash == *hash);
         !has_document(&self.members) && !has_document(&self.prepared.known.members)
+    }
+
+    /// After an unfinished rollout, the record may show the former document while the node has the edit.
+    fn has_unrecorded_document(&self, record: &NodeRecord) -> bool {
+        let config = self.prepared.replies.get(&record.name).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+        record.trial.is_some() && config.is_some_and(|config| Some(&config.hash) != record.document_hash.as_ref())
     }
 
     fn role(&self, action: &Action, record: &NodeRecord, is_failing: bool) -> Role {
@@ -397,10 +401,13 @@ impl<'a> Planner<'a> {
         let drifted = self.prepared.replies.get(&node.name).into_iter().flatten().flat_map(|status| &status.drifted);
         let drifted: Vec<Step> =
             drifted.filter_map(|id| old.iter().find(|step| step.id.as_str() == id).cloned()).collect();
-        let may_have_more = Withheld::between(&drifted, &[], true).needs_steps();
+        let is_unrecorded = self.has_unrecorded_document(record);
+        let uncertain = if is_unrecorded { &old } else { &drifted };
+        let may_have_more = Withheld::between(uncertain, &[], true).needs_steps();
         let needs_steps = ended.needs_steps() || may_have_more;
-        let ends_access =
-            may_have_more || !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
+        let ends_access = is_unrecorded
+            || may_have_more
+            || !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
         let revocation = rendered.filter(|_| ends_access).map(|rendered| Revocation {
             document: Redacted::new(rendered.document),
             hash: rendered.hash,

@@ -34,7 +34,8 @@ pub(crate) struct Rollout {
     pub(crate) is_final: bool,
     /// Whether the file may give access that an edit has ended before it was taken back.
     pub(crate) restores_access: bool,
-    pub(crate) is_rollback: bool,
+    /// Whether the run is a rollback to a version that has worked.
+    pub(crate) has_worked: bool,
     /// The groups in which a working node has the new file already.
     pub(crate) proven: BTreeSet<GroupName>,
     pub(crate) safeguards: Safeguards,
@@ -163,7 +164,7 @@ impl Rollout {
 
     /// Whether the run may go on without the node, should it fail.
     pub(crate) fn may_skip(&self, node: &NodeName) -> bool {
-        self.is_rollback && self.role(node).is_some_and(|role| role != Role::Together)
+        self.has_worked && self.role(node).is_some_and(|role| role != Role::Together)
     }
 
     pub(crate) fn is_skipped(&self, node: &NodeName) -> bool {

@@ -35,6 +35,8 @@ struct Player {
     file: File,
     /// The files of the approved plans, oldest first.
     versions: Vec<File>,
+    /// Those whose run has succeeded.
+    succeeded: Vec<File>,
     revision: usize,
     /// The histories of the nodes at the end of the last run.
     histories: BTreeMap<NodeName, Vec<Change>>,
@@ -68,8 +70,15 @@ impl Player {
         world.agents.set_apply_time(Duration::from_secs(1) + world.dice.milliseconds(4000));
         let file = File::new(script.layout, &script.access);
         let versions = vec![file.clone()];
-        let mut player =
-            Self { world, owner: Owner::default(), file, versions, revision: 0, histories: BTreeMap::new() };
+        let mut player = Self {
+            world,
+            owner: Owner::default(),
+            file,
+            versions,
+            succeeded: Vec::new(),
+            revision: 0,
+            histories: BTreeMap::new(),
+        };
 
         let mut run = player.empty_record(Vec::new());
         Box::pin(player.up(&mut run)).await;
@@ -158,7 +167,7 @@ impl Player {
     }
 
     async fn up(&mut self, run: &mut Run) {
-        let Self { world, owner, file, versions, .. } = self;
+        let Self { world, owner, file, versions, succeeded, .. } = self;
         let world = &*world;
         let events = run.events.clone();
         let mishap = events.iter().find_map(|event| match event {
@@ -168,6 +177,7 @@ impl Player {
         let process = world.process(mishap, Policy::default());
         let mut compiled = file.compile(&world.exchange.cloud);
         compiled.is_rollback = events.iter().any(|event| matches!(event, Event::Rollback(_)));
+        compiled.has_worked = compiled.is_rollback && succeeded.contains(file);
         let compiled = Arc::new(compiled);
 
         let work = Box::pin(async {
@@ -197,6 +207,7 @@ impl Player {
         match end {
             End::Ended(Ok(outcome)) => {
                 run.exit = (!process.life.token.is_cancelled()).then_some(outcome.exit);
+                succeeded.extend((run.exit == Some(Exit::Done)).then(|| file.clone()));
                 run.has_stopped = outcome.rollout.is_some();
                 run.messages = messages(outcome);
             }
