@@ -105,7 +105,7 @@ pub struct Compiled {
     pub files: BTreeMap<PathBuf, Vec<u8>>,
     /// Whether `rollback` applies it.
     pub is_rollback: bool,
-    /// Whether it is the target of a rollback, and its own run went to the end.
+    /// Whether it is the target of a rollback, and its own run has succeeded.
     pub has_worked: bool,
     /// The number of the stored version that it was read from; `None` for the files of a user.
     pub version: Option<u64>,

@@ -51,7 +51,11 @@ impl Engine {
 fn needs_steps(record: &NodeRecord, missed: &Missed) -> bool {
     let old = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
     let new = parse_document(missed.document.expose()).ok();
-    old.zip(new).is_some_and(|(old, new)| Withheld::between(&old.steps, &new.steps, new.prunes).needs_steps())
+    let Some((old, new)) = old.zip(new) else { return false };
+    // After an unfinished run, such files may have entries that the record does not show.
+    let is_uncertain = record.trial.is_some() || missed.possible.len() > 1;
+    Withheld::between(&old.steps, &new.steps, new.prunes).needs_steps()
+        || is_uncertain && Withheld::between(&old.steps, &[], true).needs_steps()
 }
 
 pub(crate) fn entry_of(record: &NodeRecord, file: Option<&Compiled>) -> Option<Tree> {
