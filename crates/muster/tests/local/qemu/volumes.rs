@@ -296,7 +296,7 @@ fn with_the_edition_a_volume_that_leaves_the_file_keeps_its_data_and_loses_its_e
 
 #[test]
 #[ignore = "soak volumes"]
-fn a_revert_takes_a_new_export_back_and_returns_no_ended_one() {
+fn a_revert_takes_a_new_export_back_and_returns_a_removed_one() {
     let file = |export: &str, client: &str| {
         format!(
             "edition: 2027{SITE}  compute: {{ size: 384M, needs: [store], packages: [nfs-common], {client} }}\n\
@@ -309,16 +309,16 @@ fn a_revert_takes_a_new_export_back_and_returns_no_ended_one() {
         setup.sandbox.write("cluster.yaml", &file(export, "ensure: { broken: { test: 'false', command: 'false' } }"));
         let failed = setup.muster("up --yes");
         assert!(failed.code != 0 && failed.to_string().contains("was not applied"), "{failed}");
-        assert_eq!(setup.sh("store-1", "exportfs"), "", "{failed}");
+        setup.sh("store-1", "exportfs")
     };
 
-    fail_with("compute");
+    assert_eq!(fail_with("compute"), "");
     assert_eq!(setup.sh("compute-1", "grep /work /etc/fstab /proc/mounts || true"), "");
 
     setup.sandbox.write("cluster.yaml", &file("compute", ""));
     setup.muster("up --yes").success();
     setup.sh("compute-1", "echo kept >/work/note");
-    fail_with("");
-    assert_eq!(setup.sh("store-1", "cat /work/note"), "kept\n");
+    assert!(fail_with("").contains("/work"));
+    assert_eq!(setup.sh("compute-1", "cat /work/note"), "kept\n");
     setup.muster("down --yes").success();
 }
