@@ -1,5 +1,8 @@
 //! Lists fixed stories for rare circumstances, each named after the violation that it guards against.
 
+use muster_cloud_sim::life::ProcessFault;
+use muster_provider::fake::Edge;
+
 use super::file::Group::{Db, Web};
 use super::file::{Access, Edit, Layout};
 use super::script::{Event, Script};
@@ -33,6 +36,13 @@ pub(super) const STORIES: &[Story] = &[
         let [old, new] = [1, 2].map(|number| Edit::ToggleAccess(Access::Key(number)));
         let failed = [Edit::Bad(Web, Defect::Check, 1), old, new].map(Event::Edit);
         story(&[&failed, &[Event::Rollback(1), off(3), Event::Controller]])
+    }),
+    ("unrecorded-login-outlasts-interrupted-rollback", || {
+        let killed =
+            [Event::Edit(Edit::ToggleAccess(Access::Login(2))), Event::AtCall(35, ProcessFault::Dies(Edge::Before))];
+        let interrupted = [Event::Rollback(1), Event::AtCall(10, ProcessFault::Interrupted), Event::Controller];
+        let layout = Layout { db: 0, web: 3, web_needs_db: false, batch_max: 1 };
+        Script { seed: 2629, layout, ..story(&[&killed, &interrupted]) }
     }),
 ];
 
