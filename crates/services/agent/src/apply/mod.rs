@@ -17,7 +17,6 @@ mod journal;
 mod leftovers;
 mod limit;
 mod log;
-mod needrestart;
 mod plan;
 mod preview;
 mod progress;
@@ -221,7 +220,7 @@ impl Applier {
             }),
         });
         shared.read_barred();
-        needrestart::exempt_agent(&shared.machine);
+        steps::needrestart::exempt_agent(&shared.machine);
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
         }

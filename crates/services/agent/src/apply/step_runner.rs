@@ -97,7 +97,7 @@ impl Worker {
             tracing::warn!(%error, "cannot update the list of kept items");
         }
         self.shared.refresh_kept();
-        super::needrestart::exempt_agent(&self.shared.machine);
+        steps::needrestart::exempt_agent(&self.shared.machine);
         if let Err(error) = self.shared.on_thread(Shared::note_touched_units).await {
             tracing::warn!(%error, "cannot record which units the configuration has touched");
         }

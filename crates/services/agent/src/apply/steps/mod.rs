@@ -10,6 +10,7 @@ mod files;
 mod grants;
 pub(super) mod kinds;
 mod labels;
+pub(super) mod needrestart;
 mod refusals;
 mod safe_path;
 pub(super) mod scripted;

@@ -2,7 +2,7 @@
 //!
 //! The agent uses no library of the system, but the programs that it starts are in its unit.
 
-use super::steps::Machine;
+use super::context::Machine;
 
 const SETTINGS: &str = "/etc/needrestart/needrestart.conf";
 /// Like the agent's unit, it is removed with the agent.
@@ -11,7 +11,7 @@ const TEXT: &str = "# Written by Muster's agent, whose restart would end its com
                     $nrconf{override_rc}{qr(^muster-agent\\.service$)} = 0;\n";
 
 /// Does nothing on a machine without needrestart.
-pub(super) fn exempt_agent(machine: &Machine) {
+pub(in crate::apply) fn exempt_agent(machine: &Machine) {
     let path = machine.inside(EXEMPTION);
     if machine.inside(SETTINGS).exists()
         && !path.exists()
