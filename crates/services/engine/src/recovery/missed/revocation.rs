@@ -33,7 +33,10 @@ impl Engine {
         let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
         let problems = send(&self.config, record, &request).await;
         let gets_document = missed.approval.as_ref().is_some_and(|approval| approval.is_last);
-        let Some(&address) = record.addresses.first().filter(|_| !gets_document && needs_steps(record, missed)) else {
+        // The steps also give replacements, which a failed run without a rollout must not do.
+        let is_unfinished = !gets_document && (!missed.has_ended || record.trial.is_some());
+        let runs_steps = missed.is_reverted || missed.is_excluded || is_unfinished;
+        let Some(&address) = record.addresses.first().filter(|_| runs_steps && needs_steps(record, missed)) else {
             return Ok(problems);
         };
 
