@@ -165,11 +165,20 @@ check_host() {
         echo "warning: the rules of $host_firewall apply too; other machines reach these ports only if it admits them: $public_ports"
     fi
     if ${has_selinux:?} && grep -qi '^port ' "$new/sshd.conf"; then echo "warning: SELinux is told to allow the ports of sshd"; fi
+}
 
-    file=/etc/dnf/automatic.conf
-    if [ -e "$MUSTER_NEW/files$file" ] && [ ! -e "$MUSTER_OLD/files$file" ] && [ -e $file ] &&
-        ! cmp -s $file "$MUSTER_NEW/files$file" && ! package_has_file dnf-automatic $file; then
-        echo "interrupts_work: the host's own settings in $file are replaced, and \`security_updates\` decides on updates; list the packages that they exclude under \`manual_updates\`"
+check_updates() {
+    own=/etc/dnf/automatic.conf
+    [ -e $own ] && [ -e "$new/automatic.conf" ] && ! cmp -s "$new/automatic.conf" /etc/muster/baseline/automatic.conf || return 0
+    if systemctl is-enabled --quiet dnf-automatic-install.timer 2>/dev/null; then
+        echo "warning: the host's dnf-automatic-install.timer installs updates, whatever \`security_updates\` and \`manual_updates\` say"
+    fi
+
+    grep -qiE '^apply_updates\s*=\s*(yes|true|on|1)' $own || return 0
+    if grep -q ^apply_updates "$new/automatic.conf"; then
+        echo "warning: dnf-automatic installs only security updates, and does not reboot; the other settings in $own still apply"
+    else
+        echo "warning: the host's own settings in $own let dnf-automatic install updates; set \`apply_updates = no\` there to end that"
     fi
 }
 
@@ -185,6 +194,7 @@ check_time() {
 }
 
 check_time
+check_updates
 # Most changes are those of the list of nodes.
 grep -qE '^/etc/muster/baseline/(firewall.nft|sshd.conf|settings)$' "$MUSTER_CHANGED" || exit 0
 check_firewall

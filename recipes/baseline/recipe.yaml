@@ -7,7 +7,7 @@ systems:
       common: [nftables, iproute2, sudo]
       updates: [unattended-upgrades]
       updates_file: /etc/apt/apt.conf.d/52muster-updates
-      update_timers: []
+      update_units: []
       sshd: ssh
       chrony: chrony
       is_redhat: false
@@ -20,8 +20,8 @@ systems:
     values:
       common: [nftables, iproute, sudo, diffutils, policycoreutils-python-utils]
       updates: [dnf-automatic]
-      updates_file: /etc/dnf/automatic.conf
-      update_timers: [dnf-automatic.timer]
+      updates_file: /etc/muster/baseline/automatic.conf
+      update_units: [dnf-automatic]
       sshd: sshd
       chrony: chronyd
       is_redhat: true
@@ -107,11 +107,20 @@ files:
   "{{ system.updates_file }}": { template: updates.conf.j2 }
   /etc/needrestart/conf.d/muster-baseline.conf: { template: needrestart.conf.j2 }
 features:
-  time: { when: time, packages: [chrony] }
+  time:
+    when: time
+    packages: [chrony]
+    files:
+      "/usr/local/lib/systemd/system/{{ system.chrony }}.service.d/10-muster-restart.conf": { source: built-in/nfs/restart.conf }
+    reload:
+      - { name: baseline-crashes, files: ["/usr/local/lib/systemd/system/{{ system.chrony }}.service.d/10-muster-restart.conf"], command: systemctl daemon-reload }
   updates:
     when: security_updates
     packages: "{{ system.updates }}"
-    units: { "{{ item }}": { each: "{{ system.update_timers }}" } }
+    files:
+      "/etc/muster/baseline/{{ item }}.py": { each: "{{ system.update_units }}", source: dnf-automatic.py }
+      "/etc/systemd/system/{{ item }}.service.d/muster-baseline.conf": { each: "{{ system.update_units }}", source: dnf-automatic.conf }
+    units: { "{{ item }}.timer": { each: "{{ system.update_units }}" } }
   ptp:
     when: uses_ptp
     packages: [linuxptp]

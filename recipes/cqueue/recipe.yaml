@@ -27,6 +27,7 @@ roles:
       retries: { type: number, default: 0, min: 0, max: 20, help: how often a failed task is repeated }
     data:
       tasks:
+        folders: /var/lib/rabbitmq/mnesia
         find: |
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done

@@ -87,6 +87,9 @@ roles:
         files:
           /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
           /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
+          /usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf: { source: postgresql.conf }
+        reload:
+          - { name: galaxy-crashes, files: [/usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
     units:
       galaxy-queue:
       galaxy-sftp: { files: [/etc/galaxy/sshd_config, /etc/galaxy/host_key] }
@@ -187,6 +190,9 @@ roles:
         files:
           /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
           /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
+          /usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf: { source: postgresql.conf }
+        reload:
+          - { name: galaxy-crashes, files: [/usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
     units:
       galaxy-data: { files: [/etc/galaxy/client_key, /etc/galaxy/known_hosts] }
       galaxy: { files: [/etc/galaxy/galaxy.yml, /etc/galaxy/tool_conf.xml, /etc/galaxy/python/muster_editor.py] }

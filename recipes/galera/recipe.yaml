@@ -16,6 +16,7 @@ secrets:
 data:
   databases:
     kind: replicated
+    folders: /var/lib/mysql
     # A node that joins replaces all its databases and accounts with those of the cluster.
     find: |
       for folder in $({ echo /var/lib/mysql; my_print_defaults --mysqld 2>/dev/null | sed -n 's/^--datadir=//p'; } | sort -u); do
@@ -42,6 +43,7 @@ files:
   /etc/mysql/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:mysql", needed_by_data: false }
   /etc/mysql/database.sql: { template: database.sql.j2, mode: "0600" }
   /etc/mysql/galera-bootstrap: { template: bootstrap.sh.j2, mode: "0755" }
+  /etc/mysql/galera-quorum: { source: quorum.sh, mode: "0755" }
   /etc/systemd/system/mariadb.service.d/galera.conf: { source: unit.conf }
 
 units:
@@ -60,7 +62,10 @@ hooks:
   resume: { command: systemctl start mariadb, timeout: 1h }
 
 health:
-  command: mariadb -Nse 'SHOW STATUS LIKE "wsrep_local_state_comment"' | tee /dev/stderr | grep -qE 'Synced|Donor'
+  # A node that version 0.4 has configured lacks the script.
+  command: >-
+    mariadb -Nse 'SHOW STATUS LIKE "wsrep_local_state_comment"' | tee /dev/stderr | grep -qE 'Synced|Donor' ||
+    { /etc/mysql/galera-quorum {{ node.name }} 2>/dev/null; false; }
   timeout: 5m
 
 cluster_health:

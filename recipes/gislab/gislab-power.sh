@@ -19,6 +19,13 @@ if test -f /var/lib/gislab/session.lock; then
     exit 0
 fi
 echo "$what, as the event $SERF_USER_EVENT asks for"
+if test "$what" != reboot && touch /run/muster-shutdown; then
+    # Muster's agent deletes the file when the cluster knows, so that healing does not start the node again.
+    for _ in $(seq 25); do
+        test -e /run/muster-shutdown || break
+        sleep 0.2
+    done
+fi
 # The agent ends with it, and nobody reads what this prints any more.
 serf leave > /dev/null 2>&1 || true
 exec > /dev/null 2>&1

@@ -131,6 +131,8 @@ warn() {
 watch() {
   while true; do
     is_waiting=false
+    # A copy whose disk is missing or takes no writes has to stay offline.
+    if ! check >/dev/null && [ -d $brick/.glusterfs ] && touch $brick/.glusterfs; then revive || true; fi
     if add_servers; then warn; else rm -f $warning; is_waiting=true; fi
     if $is_waiting; then sleep 2; elif [ -s $warning ]; then sleep 10; else sleep 60; fi
   done

@@ -61,6 +61,9 @@ roles:
       /etc/nfs-share/authorized_keys: { template: authorized_keys.j2 }
       /etc/nfs-share/sftp: { source: sftp.sh, mode: "0755" }
       /etc/systemd/system/nfs-share-sftp.service: { source: sftp.service }
+      /usr/local/lib/systemd/system/nfs-ganesha.service.d/10-muster-restart.conf: { source: restart.conf }
+    reload:
+      - { name: nfs-crashes, files: [/usr/local/lib/systemd/system/nfs-ganesha.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
     units:
       nfs-ganesha:
         files: [/etc/ganesha/ganesha.conf]
@@ -78,6 +81,7 @@ roles:
     packages: "{{ system.client }}"
     files:
       /etc/nfs-share/mount: { template: mount.sh.j2, mode: "0755" }
+      /etc/nfs-share/probe: { template: probe.sh.j2, mode: "0755" }
       /etc/nfs-share/client_key: { template: client_key.j2, mode: "0600", needed_by_data: false }
       /etc/nfs-share/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/nfs-share.service: { template: mount.service.j2 }
@@ -88,7 +92,10 @@ roles:
     units:
       nfs-share: { files: [/etc/nfs-share/mount, /etc/nfs-share/client_key, /etc/nfs-share/known_hosts] }
     health:
-      command: "mountpoint {{ vars.mount_point }} && timeout 5 stat --file-system {{ vars.mount_point }}"
+      # A node that version 0.4 has configured lacks the script.
+      command: >-
+        test ! -e /etc/nfs-share/probe || /etc/nfs-share/probe &&
+        mountpoint {{ vars.mount_point }} && timeout 5 stat --file-system {{ vars.mount_point }}
       timeout: 2m
 
 test:

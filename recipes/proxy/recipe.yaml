@@ -70,6 +70,7 @@ roles:
       /etc/caddy/write-logins: { template: logins.sh.j2, mode: "0700" }
       /etc/caddy/rotation: { source: rotation.sh, mode: "0755" }
       /etc/systemd/system/caddy.service.d/drained.conf: { source: drained.conf }
+      /usr/local/lib/systemd/system/caddy.service.d/10-muster-restart.conf: { source: built-in/nfs/restart.conf }
       /etc/caddy/routes: { template: routes.j2 }
       /etc/caddy/watch-routes: { source: watch-routes.sh, mode: "0755" }
       /etc/systemd/system/proxy-routes.service: { source: routes.service }
@@ -80,6 +81,7 @@ roles:
       - name: proxy-connections
         files: [/etc/systemd/system/proxy-connections.service]
         command: systemctl daemon-reload && systemctl enable --quiet --now proxy-connections
+      - { name: proxy-crashes, files: [/usr/local/lib/systemd/system/caddy.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
     units:
       proxy-routes: { files: [/etc/caddy/watch-routes] }
       caddy: { files: [/etc/caddy/Caddyfile, /etc/caddy/write-logins], before: /etc/caddy/write-logins, on_change: reload }

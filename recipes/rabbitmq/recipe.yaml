@@ -19,6 +19,7 @@ roles:
     data:
       queues:
         kind: replicated
+        folders: /var/lib/rabbitmq/mnesia
         find: |
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done

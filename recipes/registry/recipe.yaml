@@ -36,6 +36,9 @@ roles:
       /etc/docker/registry/node.key:
         { template: node.key.j2, mode: "0640", owner: "root:docker-registry", needed_by_data: false }
       /etc/docker/registry/password: { template: password.j2, mode: "0600", needed_by_data: false }
+      /usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf: { source: built-in/nfs/restart.conf }
+    reload:
+      - { name: registry-crashes, files: [/usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
     units:
       docker-registry:
         files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt, /etc/docker/registry/password]

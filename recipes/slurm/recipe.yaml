@@ -406,10 +406,13 @@ features:
       /etc/slurm/shares.key: { template: conf/shares.key.j2, mode: "0600", needed_by_data: false }
       /etc/systemd/system/slurm-shares.service: { source: units/slurm-shares.service }
       /etc/ssh/sshd_config.d/61-slurm-keys.conf: { template: access/sshd-keys.conf.j2 }
+      /usr/local/lib/systemd/system/nfs-mountd.service.d/10-muster-restart.conf:
+        { each: "{{ ['once'] if let.serves_nfs else [] }}", source: built-in/nfs/restart.conf }
     reload:
       - name: slurm-shares
         files: [/etc/slurm/shares, /etc/slurm/shares.key, /etc/systemd/system/slurm-shares.service, /usr/local/sbin/slurm-shares]
         command: slurm-shares start
+      - { name: slurm-crashes, files: [/usr/local/lib/systemd/system/nfs-mountd.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
 
   upkeep:
     when: always
@@ -428,10 +431,15 @@ roles:
   head:
     description: slurmctld, and slurmdbd on MariaDB
     data:
-      jobs: { paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld] }
+      jobs: { paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld], units: slurmctld }
       # What an existing host has in them is shared as it is.
-      shared-folders: { find: "true" }
+      shared-folders: &served
+        find: "true"
+        folders: "{{ let.own_folders if let.is_server else [] }}"
+        units: "{{ ['slurm-shares'] + (['nfs-server'] if let.serves_nfs else []) }}"
       accounting:
+        folders: /var/lib/mysql
+        units: [mariadb, slurmdbd]
         # With the settings in mariadb.cnf, a power loss may undo the last second of any database.
         find: |
           for folder in $({ echo /var/lib/mysql; my_print_defaults --mysqld 2>/dev/null | sed -n 's/^--datadir=//p'; } | sort -u); do
@@ -530,7 +538,7 @@ roles:
     description: serves the shared folders instead of the head
     optional: true
     data:
-      folders: { find: "true" }
+      folders: *served
     health:
       command: "{{ 'systemctl is-active slurm-shares' if let.folders else fail('`slurm/storage` has nothing to serve; list folders under `shared`') }}"
 

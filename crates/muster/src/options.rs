@@ -26,7 +26,8 @@ pub(crate) struct ReadingArgs {
     /// Start the nodes from this image instead of the one in the file
     #[arg(long, value_name = "NAME")]
     pub(crate) image: Option<String>,
-    /// Give the cluster this name instead of the one in the file: one file can create several clusters
+    /// Give the cluster this name instead of the one in the file: one file can create several clusters. With `--provider local`,
+    /// a file with hosts becomes a sandbox copy
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<ClusterName>,
     /// Run an agent on every node, the default on this provider

@@ -14,7 +14,13 @@ for name; do
     ;;
   registered)
     read_node "$node" || { echo "the controller does not answer, or has no node $node"; exit 1; }
-    is_usable "$node_flags" "$held_by" || { echo "Slurm has this node as $node_flags${reason:+: $reason}"; exit 1; }
+    is_usable "$node_flags" "$held_by" && continue
+    case $held_by:$node_flags in
+    *INVALID_REG* | *NOT_RESPONDING*) ;;
+    slurm:*DRAIN*) echo "remedy: remove the cause, and run \`muster node resume {{ node.name }}\`" ;;
+    esac
+    echo "Slurm has this node as $node_flags${reason:+: $reason}"
+    exit 1
     ;;
   *)
     systemctl is-active --quiet "$name" && continue

@@ -191,6 +191,12 @@ selinux_settings() {
   done
 }
 
+# has_lost_server PATH: whether it is mounted from a former address of its server, and gets no answer there.
+has_lost_server() {
+  awk -v source="$server:$1" '$1 == source || $1 == "root@" source { exit 1 }' /proc/self/mounts &&
+    ! timeout -s KILL 5 stat -f "$(target_of "$1")" > /dev/null 2>&1 9>&-
+}
+
 apply() (
   load
   install -d -m 700 $run
@@ -204,7 +210,7 @@ apply() (
     if is_mounted "$run/sftp/${record##*/}"; then used=sftp; fi
     # A FUSE mount whose program has ended reports that at once.
     if ! echo "$folders" | grep -qxFf "$record" || ! is_mounted "$(target_of "$path")" ||
-      { [ "$source" = - ] && [ $used != "$protocol" ]; } ||
+      { [ "$source" = - ] && { [ $used != "$protocol" ] || has_lost_server "$path"; }; } ||
       timeout -s KILL 2 stat -f "$(target_of "$path")" 2>&1 | grep -q 'not connected'; then
       detach "$path"
     fi

@@ -171,7 +171,11 @@ check_folders() {
 }
 
 # The installed slurm.conf may be one that Slurm cannot read, or one whose included files are not there yet.
-if [ "$MUSTER_REASON" = revert ]; then export SLURM_CONF="$work/new"; elif [ -s "$work/old" ]; then export SLURM_CONF="$work/old"; fi
+[ "$MUSTER_REASON" = revert ] && working=$work/new || working=$work/old
+if [ -s "$working" ]; then
+  export SLURM_CONF="$work/working"
+  with_reachable_head "$working" > "$SLURM_CONF"
+fi
 is_running=no
 if systemctl is-active --quiet slurmctld; then is_running=yes; fi
 restarts=$(grep -E '^/etc/slurm/(slurm|cgroup|gres)\.conf$' "$MUSTER_CHANGED") || true

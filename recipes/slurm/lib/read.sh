@@ -57,6 +57,16 @@ with_includes() {
     BEGIN { expand(ARGV[1], 0) }' "$1"
 }
 
+# with_reachable_head FILE: prints a slurm.conf by which the head reaches its own daemons, even if it has lost the address in FILE.
+with_reachable_head() (
+  head=$(sed -n 's/^SlurmctldHost=.*(\(.*\))$/\1/p' "$1" | head -n 1)
+  if own=$(ip -oneline address show to "$head" 2> /dev/null) && [ -z "$own" ]; then
+    sed -E "/^(SlurmctldHost|AccountingStorageHost)=/ s/([=(])$head(\)?)\$/\1127.0.0.1\2/" "$1"
+  else
+    cat "$1"
+  fi
+)
+
 # Reads slurm.conf or `scontrol --oneliner show partitions`.
 partition_names() { sed -n 's/^ *PartitionName="\{0,1\}\([^[:space:]"]*\).*/\1/Ip'; }
 

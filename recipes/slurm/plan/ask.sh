@@ -51,6 +51,13 @@ echo "jobs $(jobs_on_this_node | xargs)"
 if saved=$(release_of_state "$(setting StateSaveLocation < /etc/slurm/slurm.conf)"); then echo "state $saved"; fi
 
 systemctl is-active --quiet slurmctld || exit 0
+# The library of version 0.4 lacks this function.
+if command -v with_reachable_head > /dev/null && work=$(mktemp -d -p /run); then
+  trap 'rm -r "$work"' EXIT
+  export SLURM_CONF="$work/slurm.conf"
+  with_includes /etc/slurm/slurm.conf > "$work/whole"
+  with_reachable_head "$work/whole" > "$SLURM_CONF"
+fi
 shown=$(timeout 20 scontrol --all --oneliner show partitions) || exit 0
 # slurm-start closes all partitions for a moment.
 [ ! -e /run/slurm-start.closed ] || exit 0

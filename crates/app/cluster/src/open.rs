@@ -1,6 +1,6 @@
 //! Opens clusters: selects the cluster, and opens its provider, keys and secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ use tokio::sync::mpsc;
 use crate::agents::for_providers::ClusterAgents;
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, LocalCommands};
-use crate::file::{saved_files, secrets};
-use crate::hosts::invited;
+use crate::file::{sandbox_copy, saved_files, secrets};
+use crate::hosts::{away, invited};
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
 use crate::state::{backlog, home, lost_keys, orphans, removed};
@@ -54,6 +54,8 @@ pub struct Opened {
     pub generation: Generation,
     /// Secret values, which must not appear in any output.
     pub secrets: Vec<Redacted<String>>,
+    /// The nodes that runs leave out because they are away.
+    pub away: BTreeSet<NodeName>,
 }
 
 impl Context {
@@ -98,7 +100,7 @@ impl Context {
         {
             tracing::warn!(%error, "cannot start the process that removes expired clusters");
         }
-        Ok(Opened {
+        let mut opened = Opened {
             certificates: self.certificates(&name),
             pki: self.pki(&name),
             folder: self.paths.cluster(&name),
@@ -108,7 +110,10 @@ impl Context {
             authority,
             generation,
             secrets,
-        })
+            away: BTreeSet::new(),
+        };
+        Box::pin(away::load(&mut opened, None)).await?;
+        Ok(opened)
     }
 
     /// Like `open`, but providers get the current values of their credentials, where those can be read.
@@ -137,6 +142,7 @@ impl Context {
         compiled.keep_hosts(&record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default());
         let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
+        sandbox_copy::require_same_kind(compiled, record.is_some() || authority.is_some(), self)?;
         let mut known = Secrets::read(&pki)?;
         known.extend(secrets::look(compiled, self));
         let providers = self.providers(&name, wanted(compiled, record.as_ref()), &known).await?;
@@ -153,7 +159,7 @@ impl Context {
             compiled.left_earlier = entries.into_iter().map(|(node, missed)| (node, missed.left_earlier)).collect();
         }
         let generation = store.generation(&name).await?;
-        let opened = Opened {
+        let mut opened = Opened {
             certificates: self.certificates(&name),
             pki: self.pki(&name),
             folder: self.paths.cluster(&name),
@@ -163,8 +169,12 @@ impl Context {
             authority,
             generation,
             secrets: values,
+            away: BTreeSet::new(),
         };
+        Box::pin(away::load(&mut opened, None)).await?;
+        Box::pin(away::notice_returns(&opened)).await?;
         Box::pin(crate::hosts::recognition::renumber(compiled, &opened, &[])).await?;
+        Box::pin(away::load(&mut opened, Some(compiled))).await?;
         Ok(opened)
     }
 
@@ -185,9 +195,14 @@ impl Context {
             known.extend(brought.clone());
             let record = opened.store.cluster(&opened.name).await?;
             opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), &known).await?;
+            Box::pin(away::load(&mut opened, None)).await?;
             Box::pin(crate::hosts::recognition::renumber(compiled, &opened, &[])).await?;
+            Box::pin(away::load(&mut opened, Some(compiled))).await?;
         }
-        if opened.authority.is_none() {
+        if opened.authority.is_none() && compiled.is_sandbox_copy() {
+            lost_keys::refuse(&opened).await?;
+            sandbox_copy::mark(&opened.name, self)?;
+        } else if opened.authority.is_none() {
             // Before keys are made for a cluster that the plan would refuse.
             compiled.named_cas().iter().try_for_each(|name| Authorities::new(&self.documents).open(name).map(drop))?;
             lost_keys::refuse(&opened).await?;
@@ -342,9 +357,11 @@ impl Opened {
             None => (String::new(), Arc::new(NoAgents)),
         };
         let mut policy = orders.policy;
+        let named = policy.only.clone().unwrap_or_default();
+        policy.away = &(&self.away - &named) - &policy.replace;
         if policy.excluded.is_none() {
             // What `--limit` has left out stays so, unless this command names it.
-            policy.excluded = Some(&self.excluded()? - &policy.only.clone().unwrap_or_default());
+            policy.excluded = Some(&backlog::excluded(&self.pki)? - &named);
         }
         let engine = Engine::new(EngineConfig {
             store: Arc::clone(&self.store),
@@ -364,9 +381,9 @@ impl Opened {
         Ok(Ready { engine, events })
     }
 
-    /// The nodes that `--limit` has left out.
-    pub fn excluded(&self) -> Result<std::collections::BTreeSet<muster_types::NodeName>, Failure> {
-        backlog::excluded(&self.pki)
+    /// The nodes that `--limit` has left out, and those that are away.
+    pub fn excluded(&self) -> Result<BTreeSet<NodeName>, Failure> {
+        Ok(&backlog::excluded(&self.pki)? | &self.away)
     }
 
     /// A filter that removes the cluster's secrets from output.

@@ -24,7 +24,9 @@ pub use mac::{Mac, MacError};
 pub use names::{ClusterName, GroupName, NameError, NodeName};
 pub use natural::natural_order;
 pub use network::{InterfaceAddress, NetworkError, NetworkSelector, is_announceable, parse_network};
-pub use node_data::{DataClaim, DataKind, DataStage, NodeData, VolumeIdentity};
+pub use node_data::{
+    DataClaim, DataIdentity, DataKind, DataStage, FormerUser, NodeData, PlaceIdentity, VolumeIdentity,
+};
 pub use nodeset::{
     Candidate, NODE_SET_NAMES_MAX, NodeSet, NodeSetError, Unknown, fold, fold_names, matches_wildcards, quoted,
     split_cluster,

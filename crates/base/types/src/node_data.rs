@@ -15,6 +15,40 @@ pub struct NodeData {
     /// By name. `None`: not known, because the machine was adopted or created by version 0.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<BTreeMap<String, VolumeIdentity>>,
+    /// A copy of the agent's record, which outlives a reinstallation.
+    #[serde(default, skip_serializing_if = "DataIdentity::is_empty")]
+    pub identity: DataIdentity,
+}
+
+/// Where the lasting data of a node is, and which ids its files may belong to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataIdentity {
+    /// By the key of the data, and then by path.
+    pub places: BTreeMap<String, BTreeMap<String, PlaceIdentity>>,
+    /// The local users, by name.
+    pub users: BTreeMap<String, FormerUser>,
+    /// The ids of the local groups, by name.
+    pub groups: BTreeMap<String, u32>,
+}
+
+/// The file system that holds one path of data.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceIdentity {
+    /// Its mount point, escaped as in fstab. Empty if the path is not observed.
+    pub mount: String,
+    /// Empty for the root, and for a file system without a device that the node can read.
+    pub uuid: String,
+    /// Whether the path has been a folder there.
+    pub has_folder: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerUser {
+    pub uid: u32,
+    pub group: String,
+    pub home: String,
+    pub shell: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +93,28 @@ pub struct VolumeIdentity {
 impl NodeData {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+}
+
+impl DataIdentity {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Data keeps its identity when it gets another name.
+    pub fn of_path(&self, path: &str) -> Option<&PlaceIdentity> {
+        self.places.values().find_map(|paths| paths.get(path))
+    }
+}
+
+impl PlaceIdentity {
+    /// Whether nothing has been seen there that could go missing.
+    pub fn is_unused(&self) -> bool {
+        self.mount == "/" && !self.has_folder
+    }
+
+    pub fn has_own_mount(&self) -> bool {
+        !matches!(self.mount.as_str(), "" | "/")
     }
 }
 

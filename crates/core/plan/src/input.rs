@@ -174,11 +174,15 @@ pub struct Policy {
     pub only: Option<BTreeSet<NodeName>>,
     /// The nodes that `--limit` leaves out. They get revocations, and nothing else. `None` for commands without that option.
     pub excluded: Option<BTreeSet<NodeName>>,
+    /// The nodes that are away. They are excluded too, but catch up when they return.
+    pub away: BTreeSet<NodeName>,
     /// Nodes keep their machines even if only a new one would match the file; only changes that are possible on the
     /// existing machine are applied.
     pub spare: bool,
     /// Nodes whose protected or foreign data may be deleted.
     pub allow_destroy: BTreeSet<NodeName>,
+    /// The selected nodes record their data where it is now.
+    pub accepts_data: bool,
     /// How many of the existing nodes may be changed at once; `None`: all.
     pub batch: Option<Batch>,
     /// The caller moves services off drained nodes, so nodes without a drain hook can be drained, too.
@@ -192,6 +196,16 @@ impl Policy {
     }
 
     pub fn excludes(&self, node: &NodeName) -> bool {
+        self.away.contains(node) || self.is_limited(node)
+    }
+
+    /// All nodes that are away, or that `--limit` leaves out.
+    pub fn all_excluded(&self) -> BTreeSet<&NodeName> {
+        self.excluded.iter().flatten().chain(&self.away).collect()
+    }
+
+    /// Whether `--limit` leaves the node out.
+    pub fn is_limited(&self, node: &NodeName) -> bool {
         self.excluded.as_ref().is_some_and(|excluded| excluded.contains(node))
     }
 }

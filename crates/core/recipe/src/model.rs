@@ -140,6 +140,8 @@ pub struct DataSpec {
     pub kind: DataKind,
     /// Prints a line for each thing that exists; a scalar that may be a template.
     pub script: Tree,
+    /// A mapping with `paths` to observe, and perhaps the `units` and `services` that use them. All may be templates.
+    pub observed: Option<Tree>,
 }
 
 /// A secret that is generated once for each cluster.

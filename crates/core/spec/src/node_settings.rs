@@ -3,7 +3,7 @@
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Node, Tree};
 
-pub const KEYS: [&str; 7] = ["repositories", "packages", "users", "filesystems", "files", "ensure", "units"];
+pub const KEYS: [&str; 8] = ["repositories", "packages", "users", "filesystems", "files", "ensure", "units", "data"];
 
 /// A mapping with only these keys; `None` if it would be empty.
 pub(crate) fn read(map: &mut MapReader<'_>) -> Option<Tree> {

@@ -1,6 +1,6 @@
 //! `muster status`: shows the state of every node, and the health of the other resources.
 
-use muster_api::{Permission, StatusDocument};
+use muster_api::{HealthState, Permission, StatusDocument};
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -91,6 +91,8 @@ fn show_resources(document: &StatusDocument, printer: &Printer) {
         ResourceKind::Service | ResourceKind::Volume | ResourceKind::Backup | ResourceKind::File => true,
         // The table of nodes has the reasons of all others.
         ResourceKind::Node => condition.needs_attention() && is_ready(&condition.name),
+        // Inactive ones are silenced.
+        ResourceKind::Disk | ResourceKind::Host => condition.state != HealthState::Healthy,
         _ => condition.needs_attention(),
     });
     if !shown.is_empty() {

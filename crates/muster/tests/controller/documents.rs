@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 62] = [
+const COMMANDS: [(&str, &str); 66] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -50,7 +50,11 @@ const COMMANDS: [(&str, &str); 62] = [
     ("keys-rotate", "keys rotate"),
     ("ls", "ls"),
     ("members", "members"),
+    ("node-accept-data", "node accept-data web-1 --yes"),
+    ("node-away", "node away web-1"),
+    ("node-back", "node back web-1"),
     ("node-kept-ls", "node kept ls web-1"),
+    ("node-silence", "node silence web-1"),
     ("node-snapshot-ls", "node snapshot ls web-1"),
     ("nodes-expand", "nodes expand web-[1-3]"),
     ("operator-add", "operator add laptop"),

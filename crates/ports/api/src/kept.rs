@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_types::Generation;
+use muster_types::{DataIdentity, Generation};
 use serde::{Deserialize, Serialize};
 
+use crate::data::{Acceptance, LastingData};
 use crate::{AgentRoute, ChangeRules, StatusReply};
 
 /// The key in `StatusReply::parts` of a list of [`Kept`]. It is missing if the list is empty.
@@ -60,6 +61,13 @@ pub struct Origins {
     pub needed_by_data: BTreeMap<String, bool>,
     /// The recipes that keep data on the node.
     pub with_data: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<LastingData>,
+    /// What the owner has recorded about that data. The node uses it where it has no record of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_identity: Option<Box<DataIdentity>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepts_data: Option<Acceptance>,
     /// What others get at each port that answers without a login.
     pub open_ports: BTreeMap<u16, String>,
     /// Whether the machine holds protected data.

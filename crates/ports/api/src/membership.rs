@@ -61,6 +61,9 @@ pub struct View {
     /// Why the last contact could not be reached, while no other member is known.
     #[serde(default)]
     pub alone: Option<String>,
+    /// The members that have announced their shutdown, each with the id of that announcement.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shutdowns: BTreeMap<String, String>,
 }
 
 /// Why a member does not count as alive, or soon may not.

@@ -12,6 +12,9 @@ use crate::{MachineBatch, ProviderError, Tags};
 /// Added by `Provider::list` to a host that the file lists differently than at first. Its value is that of `listed_as`.
 pub const LISTED_AS_TAG: &str = "muster.listed-as";
 
+/// Added by `Provider::list` to a host that does not answer at all.
+pub const UNREACHABLE_TAG: &str = "muster.unreachable";
+
 /// The address and port in the settings of a host.
 pub fn listed_as(settings: &Tree) -> Option<String> {
     let text = |key| settings.get("host")?.get(key)?.as_str();
@@ -30,6 +33,9 @@ pub trait ExistingHosts: ClaimedHosts {
     /// From now on, a host without the cluster's claim counts as reinstalled only if it has its node's address. Other machines
     /// share the state, and a name may lead to another host here than where it was claimed.
     fn distrust_names(&self);
+
+    /// From now on, nothing waits for the host of this machine unless it answers at once.
+    fn expect_absence(&self, machine: &MachineId);
 
     /// From now on, several hosts may have the same address, because a VPN connects their sites.
     fn allow_equal_addresses(&self) {}

@@ -40,7 +40,7 @@ pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{
     ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, LISTED_AS_TAG, LoginAccount,
-    PasswordKind, Recognised, Remains, listed_as,
+    PasswordKind, Recognised, Remains, UNREACHABLE_TAG, listed_as,
 };
 pub use image_builder::{
     BuildProgress, BuiltImage, ImageBuilder, ImageContent, ImageContext, ImageId, ImageRequest, SetupScript,

@@ -26,6 +26,7 @@ use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::planning::{self, PlanOptions, Planned};
 use crate::providers::audit::{AuditLog, CurrentRun};
+use crate::report::causes::ways_around;
 use crate::run::image_builds::unbuilt;
 
 /// Builds, changes and removes one cluster.
@@ -243,7 +244,7 @@ impl Engine {
             systems: BTreeMap::new(),
             together: Vec::new(),
             survey_findings: decisions.findings,
-            warnings: previews.warnings(),
+            warnings: previews.warnings().into_iter().chain(self.unreachable_hosts(&desired, &observation)).collect(),
             previews,
             plan,
             orders: Vec::new(),
@@ -261,6 +262,14 @@ impl Engine {
             generation,
         };
         Ok(self.with_joint_changes(desired_state, prepared))
+    }
+
+    fn unreachable_hosts(&self, desired: &[DesiredNode], observation: &Observation) -> Vec<String> {
+        let warning = |node: &NodeName| {
+            let ways = ways_around(&observation.name, node, observation.machine(node)?)?;
+            Some(format!("the host of {node} does not answer; {ways}"))
+        };
+        desired.iter().map(|node| &node.name).filter(|node| self.selects(node)).filter_map(warning).collect()
     }
 
     pub(crate) fn runs_from_memory(&self, observation: &Observation, node: &NodeName) -> bool {

@@ -51,6 +51,7 @@ pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};
 pub use report::explain::{EXPLANATION_VERSION, Explanation};
 pub use report::file_changes::FileChange;
 pub use report::file_diff::unified_diff;
+pub use report::machine as machine_conditions;
 pub use report::returning_access::ReturningAccess;
 pub use report::status::Probes;
 pub use resources::expiry::term::{WantedExpiry, has_unknown_length};

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
+use crate::absence::Absences;
 use crate::record::{Record, Records, Route};
 
 /// The timeout of a connection by a way that is not known to work, in case a firewall drops packets.
@@ -22,6 +24,7 @@ const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct HostDialer {
     client: Client,
     records: Records,
+    pub(crate) absences: Arc<Absences>,
     /// By their addresses, which are ambiguous if a VPN connects several sites.
     hosts: Mutex<HashMap<IpAddr, Record>>,
     ways: Mutex<HashMap<ClientToken, HostRoute>>,
@@ -49,7 +52,14 @@ impl HostRoute {
 
 impl HostDialer {
     pub(crate) fn new(client: Client, records: Records) -> Self {
-        Self { client, records, hosts: Mutex::default(), ways: Mutex::default(), tunnels: Mutex::default() }
+        Self {
+            client,
+            records,
+            absences: Arc::default(),
+            hosts: Mutex::default(),
+            ways: Mutex::default(),
+            tunnels: Mutex::default(),
+        }
     }
 
     /// Must be called when a host has left or changed.
@@ -67,7 +77,8 @@ impl HostDialer {
     /// Whether the agent accepts connections by the recorded route. Needs no log-in to the host.
     pub(crate) async fn reaches_agent(&self, record: &Record) -> bool {
         let (Some(route), Some(ip)) = (&record.route, record.address) else { return false };
-        self.follow(record, route, SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
+        self.absences.check(&self.client, &record.target).await.is_ok()
+            && self.follow(record, route, SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
     }
 
     /// Whether the agent accepts connections by any way.
@@ -155,6 +166,7 @@ impl HostDialer {
     }
 
     async fn connect_host(&self, record: &Record, address: SocketAddr) -> io::Result<TcpStream> {
+        self.absences.check(&self.client, &record.target).await.map_err(unreachable)?;
         if address.port() != AGENT_PORT && record.login_address.is_some_and(|login| login != address.ip()) {
             // Other programs may listen only on the cluster's address, to which this machine needs no route.
             let session = self.client.connect(&record.target).await.map_err(unreachable)?;

@@ -12,7 +12,7 @@ use muster_provider::{
     ProviderError, Recognised, Remains, Tags,
 };
 use muster_ssh::{Problem, Target};
-use muster_types::{ClientToken, Generation, NodeName, Redacted, Timestamp};
+use muster_types::{ClientToken, Generation, MachineId, NodeName, Redacted, Timestamp};
 
 use crate::provider::{SshProvider, on_disk};
 use crate::record::{Record, Role};
@@ -67,6 +67,13 @@ impl ExistingHosts for SshProvider {
 
     fn distrust_names(&self) {
         self.distrusts_names.store(true, Ordering::Relaxed);
+    }
+
+    fn expect_absence(&self, machine: &MachineId) {
+        // Without its record, the host gets the usual time.
+        if let Ok(Some(record)) = self.records.read(machine) {
+            self.dialer.absences.expect(record);
+        }
     }
 
     fn allow_equal_addresses(&self) {
@@ -159,25 +166,27 @@ impl ExistingHosts for SshProvider {
     }
 
     async fn login_account(&self, host: &Tree) -> Option<LoginAccount> {
-        let session = Box::pin(self.logins.client.connect(&self.target(Some(host)).ok()?)).await.ok()?;
+        let session = self.logins.plain(&self.target(Some(host)).ok()?).await.ok()?;
         let sudo_needs_password = Box::pin(session.as_root(None)).await.is_err();
         Some(LoginAccount { name: session.resolved().user.clone(), sudo_needs_password })
     }
 
     async fn accepted_key(&self, host: &Tree) -> Option<String> {
-        Some(Box::pin(self.logins.client.accepted_key(&self.target(Some(host)).ok()?)).await?.line)
+        let target = self.target(Some(host)).ok()?;
+        self.dialer.absences.check(&self.logins.client, &target).await.ok()?;
+        Some(Box::pin(self.logins.client.accepted_key(&target)).await?.line)
     }
 
     async fn login_key(&self, host: &Tree) -> Option<String> {
         if let Some(key) = self.accepted_key(host).await {
             return Some(key);
         }
-        let session = Box::pin(self.logins.client.connect(&self.target(Some(host)).ok()?)).await.ok()?;
+        let session = self.logins.plain(&self.target(Some(host)).ok()?).await.ok()?;
         Some(session.public_key().await.ok()?.line)
     }
 
     async fn offered_keys(&self, host: &Tree) -> Option<Vec<String>> {
-        let session = Box::pin(self.logins.client.connect(&self.target(Some(host)).ok()?)).await.ok()?;
+        let session = self.logins.plain(&self.target(Some(host)).ok()?).await.ok()?;
         Some(session.usable_keys().await.into_iter().map(|key| key.line).collect())
     }
 

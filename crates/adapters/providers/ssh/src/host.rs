@@ -123,8 +123,9 @@ pub(crate) const HAS_SHARED_FILES: i32 = 76;
 /// repeated, and only prints a claim with another token. A copy on the host allows removing the node without its owner.
 pub(crate) fn removal(token: &ClientToken, undo: Undo) -> String {
     let token = quote(&json!(token).to_string());
-    let check =
-        format!("lock_host\nis_claimed_by {token} || {{ sed 's/^/claim /' \"$claim_file\" 2>/dev/null; exit 0; }}\n");
+    let check = format!(
+        "lock_host\nis_claimed_by {token} || {{ sed 's/^/claim /' \"$claim_file\" 2>/dev/null || echo unclaimed; exit 0; }}\n"
+    );
     let undo = match undo {
         Undo::Nothing => "keep_changes",
         Undo::Own => "undo_changes keep",

@@ -2,6 +2,7 @@
 //!
 //! A file on the host, the claim, says which cluster it belongs to (`claim`). This machine only stores how to reach it (`record`).
 
+mod absence;
 mod addresses;
 mod claim;
 mod dialer;

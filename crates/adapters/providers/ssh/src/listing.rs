@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use muster_provider::{Machine, MachineState};
+use muster_provider::{Diagnosis, Machine, MachineState, UNREACHABLE_TAG};
 use muster_ssh::{Problem, SshError};
 use muster_types::is_announceable;
 use tokio::time::{Instant, timeout_at};
@@ -17,6 +17,14 @@ use crate::record::{Record, Role};
 
 /// Less than callers wait for a list, so that a host that hangs does not hide all others.
 const LIST_TIMEOUT: Duration = Duration::from_secs(25);
+const RUN_UP: &str = "run `muster up`";
+const CORRECT_ADDRESS: &str = "list the present address of its host in the file, then run `muster up`";
+
+/// A host whose agent cannot be used.
+fn diagnosed(record: &Record, cause: String, remedy: &str) -> Machine {
+    let machine = record.machine(MachineState::Stopped, Some(cause.clone()));
+    Machine { diagnosis: Some(Box::new(Diagnosis { cause, remedy: remedy.to_owned() })), ..machine }
+}
 
 impl SshProvider {
     pub(crate) async fn machines(&self, records: &[Record]) -> Vec<Machine> {
@@ -47,17 +55,21 @@ impl SshProvider {
         // Commands that change nothing do not ask for the password.
         let lacks_password = matches!(&refusal, Refusal::Ssh(error) if error.problem == Problem::SudoPassword);
         if lacks_password && self.wanted_network(record) != record.network {
-            return Some(record.machine(MachineState::Stopped, Some("its `network` has changed".to_owned())));
+            return Some(diagnosed(record, "its `network` has changed".to_owned(), RUN_UP));
         }
         if lacks_password && (is_reachable || timeout_at(deadline, self.dialer.finds_agent(record)).await == Ok(true)) {
             return Some(running);
         }
-        let state = if is_reachable && !matches!(refusal, Refusal::NoAddress(_)) {
-            MachineState::Running
-        } else {
-            MachineState::Stopped
-        };
-        Some(record.machine(state, Some(refusal.words(&record.target.to_string()).0)))
+        let (cause, hint) = refusal.words(&record.target.to_string());
+        if is_reachable && !matches!(refusal, Refusal::NoAddress(_)) {
+            return Some(record.machine(MachineState::Running, Some(cause)));
+        }
+        let mut machine = diagnosed(record, cause, &format!("{hint}; then run `muster up`"));
+        if matches!(&refusal, Refusal::Ssh(error) if matches!(error.problem, Problem::Unreachable | Problem::UnknownName))
+        {
+            machine.tags.insert(UNREACHABLE_TAG.to_owned(), String::new());
+        }
+        Some(machine)
     }
 
     /// `None` if the host was never claimed.
@@ -67,19 +79,20 @@ impl SshProvider {
         let Found { claim, runs, is_installed } = host::look(&session).await?;
         if let Some(claim) = claim.as_ref().filter(|claim| claim.previous.contains(&record.token)) {
             let detail = format!("{} has taken the cluster over", claim.owner);
-            return Ok(Some(record.machine(MachineState::Stopped, Some(detail))));
+            return Ok(Some(diagnosed(record, detail, "work with the state of that owner")));
         }
-        let stopped = |detail| record.machine(MachineState::Stopped, Some(detail));
+        let stopped = |detail| diagnosed(record, detail, RUN_UP);
         if let Some(detail) = claim.as_ref().and_then(|claim| self.other_node_at_address(record, claim)) {
-            return Ok(Some(stopped(detail)));
+            return Ok(Some(diagnosed(record, detail, CORRECT_ADDRESS)));
         }
         if claim.as_ref().is_none_or(|claim| !claim.is_of(record)) {
             if let Some(detail) = self.unrelated_host(&session, record).await? {
-                return Ok(Some(stopped(detail)));
+                return Ok(Some(diagnosed(record, detail, CORRECT_ADDRESS)));
             }
             let owner = claim.map(|claim| format!(", and is {}", claim.conflict())).unwrap_or_default();
             let detail = format!("{host} was reinstalled or released by hand{owner}");
-            return Ok(record.address.map(|_| record.machine(MachineState::Removing, Some(detail))));
+            let lost = diagnosed(record, detail, "`muster up` looks for its data, and sets it up again");
+            return Ok(record.address.map(|_| Machine { state: MachineState::Removing, ..lost }));
         }
         let found = Addresses::read(&session).await?;
         let (new, network) = (self.address_for(record, &found)?, self.wanted_network(record));

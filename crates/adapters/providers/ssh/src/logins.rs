@@ -8,8 +8,11 @@ use muster_ssh::{Client, Problem, Session, SshError, Target};
 use muster_types::Redacted;
 use parking_lot::Mutex;
 
+use crate::absence::Absences;
+
 pub(crate) struct Logins {
     pub(crate) client: Client,
+    absences: Arc<Absences>,
     /// For `sudo`.
     password: Mutex<Option<Redacted<String>>>,
     /// The lock of a host allows one attempt at a time, so that a wrong password is sent only once.
@@ -29,8 +32,8 @@ enum Login {
 }
 
 impl Logins {
-    pub(crate) fn new(client: Client, password: Option<Redacted<String>>) -> Self {
-        Self { client, password: Mutex::new(password), known: Mutex::default() }
+    pub(crate) fn new(client: Client, absences: Arc<Absences>, password: Option<Redacted<String>>) -> Self {
+        Self { client, absences, password: Mutex::new(password), known: Mutex::default() }
     }
 
     pub(crate) fn has_password(&self, kind: PasswordKind) -> bool {
@@ -47,10 +50,16 @@ impl Logins {
         }
     }
 
+    /// A session with the rights of the account.
+    pub(crate) async fn plain(&self, target: &Target) -> Result<Session, SshError> {
+        self.absences.check(&self.client, target).await?;
+        Box::pin(self.client.connect(target)).await
+    }
+
     pub(crate) async fn root(&self, target: &Target) -> Result<Session, SshError> {
         let slot = Arc::clone(self.known.lock().entry(target.clone()).or_default());
         // Before the lock, so that callers share a failure, too. It returns the session that is open.
-        let own = Box::pin(self.client.connect(target)).await?;
+        let own = self.plain(target).await?;
         let mut known = slot.lock().await;
         match &*known {
             Some(Login::Root(session)) if session.is_alive() => return Ok(session.clone()),

@@ -146,7 +146,9 @@ impl SshProvider {
         self.restored_shared.lock().extend(named("restored "));
         self.remaining_paths.lock().extend(remaining_paths(&output));
         let [packages, users, changes] = ["package ", "user ", "remains "].map(named);
-        let node = record.is_machine().then(|| record.name.clone());
+        // Nothing is known about the data on a host that has been reinstalled.
+        let is_unclaimed = output.lines().any(|line| line == "unclaimed");
+        let node = (record.is_machine() && !is_unclaimed).then(|| record.name.clone());
         self.remains.lock().push(Remains { host: record.target.host.clone(), node, packages, users, changes });
         if record.role == Role::Abandoned {
             self.restore_gossip_name(&record).await;

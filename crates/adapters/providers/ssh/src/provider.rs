@@ -106,7 +106,7 @@ impl SshProvider {
     pub(crate) fn new(client: Client, records: Records, owner: Owner) -> Self {
         let dialer = Arc::new(HostDialer::new(client.clone(), records.clone()));
         Self {
-            logins: Arc::new(Logins::new(client, owner.password.clone())),
+            logins: Arc::new(Logins::new(client, Arc::clone(&dialer.absences), owner.password.clone())),
             early_logins: parking_lot::Mutex::default(),
             records,
             owner,

@@ -6,6 +6,7 @@ mod missing_providers;
 pub mod origin;
 pub mod provider_settings;
 pub mod read;
+pub(crate) mod sandbox_copy;
 pub mod saved_files;
 pub mod secrets;
 

@@ -2,6 +2,7 @@
 
 pub mod deadlines;
 pub mod drift;
+mod machines;
 pub mod record;
 
 use muster_api::{Condition, HealthState, StatusDocument};
@@ -43,6 +44,7 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
     };
     // Health must be shown even if the result cannot be stored.
     rollback::check(&*opened.store, context).await.ok();
+    Box::pin(crate::hosts::away::notice_returns(opened)).await?;
     let recorder = Recorder::begin(&*opened.store, &cluster).await?;
     let firewalls = (runs_checks && checks != Checks::NodesIfSmall) || has_outdated_firewall_problem(&recorder);
     let probes = Probes { health_checks: runs_checks, firewalls };
@@ -57,8 +59,10 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
         keep_failed_checks(&mut status.conditions, recorder.current());
     }
     add_unreported_volumes(&mut status, recorder.previous());
+    machines::follow_up(&mut status, recorder.previous());
     status.conditions.sort_by_key(|condition| condition.kind);
     recorder.finish(&mut status.conditions).await;
+    date_failures(&mut status);
     Ok(status)
 }
 
@@ -88,9 +92,21 @@ async fn ask(
     let redactor = opened.redactor();
     for condition in &mut status.conditions {
         redactor.clean(&mut condition.cause);
+        redactor.clean(&mut condition.remedy);
         condition.failing_checks.iter_mut().for_each(|check| redactor.clean(check));
     }
     Ok(status)
+}
+
+/// The record of a node that has gone down has only the time at which it became ready.
+fn date_failures(status: &mut StatusDocument) {
+    for node in status.nodes.iter_mut().filter(|node| node.agent.is_none()) {
+        let key = (ResourceKind::Node, node.name.as_str());
+        let outage = status.conditions.iter().find(|condition| condition.key() == key && condition.is_outage());
+        if let Some(since) = outage.and_then(|condition| condition.since) {
+            node.since = node.since.max(since);
+        }
+    }
 }
 
 /// Whether a command has run since a problem of a firewall was recorded, and may have repaired it.

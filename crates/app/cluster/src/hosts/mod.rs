@@ -1,6 +1,8 @@
 //! The steps of commands that only clusters of existing machines need: passwords, spares, and what remains on hosts.
 
+pub mod away;
 pub mod examination;
+pub mod excused;
 pub mod invited;
 pub(crate) mod recognition;
 

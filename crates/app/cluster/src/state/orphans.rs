@@ -33,6 +33,7 @@ pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened
         pki: context.pki(name),
         folder: context.paths.cluster(name),
         generation: store.generation(name).await?,
+        away: std::collections::BTreeSet::new(),
         store,
         providers,
         authority,

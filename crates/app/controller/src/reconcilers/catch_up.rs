@@ -72,7 +72,7 @@ impl Pass<'_> {
         let engine = self.opened.engine(COMMAND, EngineOptions::default())?.engine;
         let mut due = self.records.clone();
         due.retain(|record| self.backlog.get(&record.name).is_some_and(|missed| missed.is_due(Timestamp::now())));
-        let asking: Vec<_> = due.iter().map(|record| engine.agent_status(record)).collect();
+        let asking: Vec<_> = due.iter().map(|record| engine.status_for(record, &self.backlog[&record.name])).collect();
         let statuses = token.run_until_cancelled(join_all(asking)).await.unwrap_or_default();
 
         let mut to_revoke = Vec::new();
@@ -109,7 +109,9 @@ impl Pass<'_> {
         };
         let is_needed =
             |other: &NodeRecord| approval.needs.contains(&other.group) && self.backlog.contains_key(&other.name);
-        self.cluster.spec().is_some_and(|spec| !spec.healing.off) && !self.records.iter().any(is_needed)
+        self.cluster.spec().is_some_and(|spec| !spec.healing.off)
+            && !self.opened.away.contains(&record.name)
+            && !self.records.iter().any(is_needed)
     }
 
     /// Returns false if a command is at work, or has changed the cluster since this pass began.

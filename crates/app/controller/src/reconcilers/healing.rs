@@ -8,6 +8,7 @@ use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
+use muster_cluster::hosts::away;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
@@ -118,7 +119,8 @@ impl ClusterReconciler for Healing {
             state.helping.extend(failed_repairs(&events));
             state.helping.clone()
         });
-        let cluster_health = engine.cluster_health(name, &helping).await?;
+        let mut cluster_health = engine.cluster_health(name, &helping).await?;
+        away::leave_out_of_healing(&opened, &mut cluster_health).await?;
         let now = self.now();
         let (mut judgements, mut helps) = self.with_state(name, |state| state.judge(now, &cluster_health, &rules));
         omit_removed(&mut judgements, &opened).await?;
@@ -263,7 +265,8 @@ impl Healing {
                 result => result?,
             }
             // Before this process got the lease, others may have stopped, removed or repaired the nodes.
-            let again = ready.engine.cluster_health(name, &helping).await?;
+            let mut again = ready.engine.cluster_health(name, &helping).await?;
+            away::leave_out_of_healing(opened, &mut again).await?;
             let decided = helps.len();
             helps.retain(|node, _| again.misses(node));
             if helps.len() == decided {

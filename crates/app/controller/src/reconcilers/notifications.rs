@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use muster_api::{Condition, EVENT_VERSION, Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::health::record::Recorder;
+use muster_engine::certificates::SANDBOX_COPY;
 use muster_server::{Controller, Next};
 use muster_types::{ClusterName, OneLine, Timestamp};
 use parking_lot::Mutex;
@@ -80,6 +81,9 @@ impl ClusterReconciler for Notifications {
 
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         let (store, name) = (&cluster.clusters.state.store, &cluster.record.name);
+        if store.documents().cluster(name).contains(SANDBOX_COPY)? {
+            return Ok(Next::Again);
+        }
         let done = self.done.lock().get(name).copied();
         let (mut events, last) = done.unwrap_or_default().read(&**store, name, EVENTS_SEARCHED).await?;
         events.retain(|event| event.at >= cluster.record.created_at && condition(event).is_some());

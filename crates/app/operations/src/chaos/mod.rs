@@ -97,8 +97,7 @@ impl ChaosTest {
         }
         let provider = request.reading.provider.clone().unwrap_or_else(|| DEFAULT_PROVIDER.to_owned());
         let reading = ReadOptions { provider: Some(provider), ..request.reading };
-        let original = context.compile(file.as_deref(), &reading)?;
-        let name = copy_of(&original.spec.name.value)?;
+        let name = copy_of(&reading.name.clone().map_or_else(|| context.described(file.as_deref()), Ok)?)?;
         let reading = ReadOptions { name: Some(name.clone()), ..reading };
         let compiled = context.compile(file.as_deref(), &reading)?;
         let seed = request.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));

@@ -5,6 +5,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
 use muster_cluster::health::{self, Checks};
+use muster_cluster::hosts::away;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::select::wrong;
 use muster_engine::{DesiredState, Explanation};
@@ -38,9 +39,13 @@ pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Fail
     let desired_state = file.as_ref().map(|file| file as &dyn DesiredState);
     let engine = opened.engine("explain", EngineOptions::default())?.engine;
     let found = engine.explain(&opened.name, desired_state, &name).await?;
-    let Some(found) = found else {
+    let Some(mut found) = found else {
         return resources(&opened, subject, context).await;
     };
+    if let Some(away) = away::conditions(&opened).await?.into_iter().find(|away| away.name == name.as_str()) {
+        found.cause = away.cause;
+        found.remedy = away.remedy;
+    }
     Ok(Explained::Node(found))
 }
 

@@ -90,6 +90,7 @@ pub(super) async fn plan_compiled(
     let opened = for_secrets.look_at(&mut compiled).await?;
     let policy = source.policy(&opened, &compiled).await?;
     hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
+    Box::pin(hosts::excused::excuse_checks(&policy, &mut compiled, &opened, context)).await?;
 
     let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
     let cluster = ClusterFile { compiled, opened };

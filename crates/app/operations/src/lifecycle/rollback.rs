@@ -33,6 +33,7 @@ pub async fn rollback(
     request.is_saved_file = true;
     request.policy.batch = batch;
     request.policy.excluded = Some(muster_cluster::select::excluded_by(limit, &opened, &compiled).await?);
+    Box::pin(muster_cluster::hosts::excused::excuse_checks(&request.policy, &mut compiled, &opened, context)).await?;
     Box::pin(apply(request, &ClusterFile { compiled, opened }, context)).await
 }
 

@@ -57,6 +57,7 @@ pub async fn up(
     };
     policy.batch = batch;
     hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
+    Box::pin(hosts::excused::excuse_checks(&policy, &mut compiled, &opened, context)).await?;
 
     let again = match source.file {
         Some(file) => format!("muster up {}", file.display()),

@@ -1,9 +1,11 @@
 //! Starts, stops, drains, replaces and removes nodes.
 
 pub mod addresses;
+pub mod away;
 pub mod kept;
 pub mod sessions;
 pub mod sets;
+pub mod silence;
 pub mod snapshots;
 
 use std::collections::BTreeSet;
@@ -38,6 +40,8 @@ pub enum NodeChange {
     Start,
     Replace,
     Remove,
+    /// Records their data where it is now.
+    AcceptData,
 }
 
 impl Selection<'_> {
@@ -90,6 +94,10 @@ impl Selection<'_> {
             // Keeps the data, even if the file has changed since: `up` reports what would require a new machine.
             NodeChange::Start => request.policy.spare = true,
             NodeChange::Replace => request.policy.replace = names,
+            NodeChange::AcceptData => {
+                request.policy.spare = true;
+                request.policy.accepts_data = true;
+            }
             NodeChange::Remove => {
                 request.scale = Wanted::without(nodes.iter().map(|node| &node.group));
                 request.victims = RemovalOrder::Named(names);
@@ -107,6 +115,7 @@ impl NodeChange {
             Self::Start => "start",
             Self::Replace => "replace",
             Self::Remove => "rm",
+            Self::AcceptData => "accept-data",
         }
     }
 }
@@ -121,6 +130,7 @@ pub async fn start_all(
     let opened = &cluster.opened;
     let status = opened.engine("start", EngineOptions::default())?.engine.status(&opened.name).await?;
     let stopped = status.nodes.into_iter().filter(|node| node.phase == Phase::Stopped).map(|node| node.name);
+    let stopped = stopped.filter(|node| !opened.away.contains(node));
 
     let policy = Policy { only: Some(stopped.collect()), spare: true, ..Policy::default() };
     let again = format!("muster start {}", opened.name);
@@ -132,6 +142,7 @@ pub async fn start_all(
 pub async fn stop_all(cluster: &ClusterFile, drain: Drain, context: &Context) -> Result<RunEnd, Failure> {
     let opened = &cluster.opened;
     let nodes = opened.nodes().await?.into_iter().filter(|node| node.machine.is_some()).map(|node| node.name);
+    let nodes = nodes.filter(|node| !opened.away.contains(node));
     let again = format!("muster stop {}", opened.name);
     let request = OperationRequest { kind: NodeOperation::Stop, nodes: nodes.collect(), again, drain, batch: None };
     Box::pin(operate(request, cluster, context)).await

@@ -34,6 +34,16 @@ if grep -qs '^# muster-services: begin' /etc/hosts; then
     # Written in place, since it may be a mount point.
     others=$(sed '/^# muster-services: begin/,/^# muster-services: end/d' /etc/hosts) && printf '%s\n' "$others" >/etc/hosts
 fi
+# The guards of data go first, since they share folders with drop-ins that are undone next.
+had_guards=false
+for path in /etc/systemd/system/*.d/muster-data.conf; do
+    [ -e "$path" ] || continue
+    rm -f "$path" || exit 1
+    rmdir "${path%/*}" 2>/dev/null
+    had_guards=true
+done
+if $had_guards && [ "$init" = systemd ]; then systemctl daemon-reload; fi
+rm -rf /run/muster-data
 before_deletion || exit $?
 if [ -d "$data/vpn" ] && [ -x "$program" ]; then "$program" vpn-tunnel --stop "$data/vpn" 9<&- || exit 1; fi
 rm -rf "$data" "${program%/*}" /run/muster-services /run/systemd/system/*.d/muster-service.conf

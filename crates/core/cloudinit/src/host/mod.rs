@@ -1,7 +1,8 @@
 //! Provides the shell functions with which plans, agents and recipes read and change sshd, packages and SELinux. They also have
 //! to run on hosts without an agent, and under the agents of earlier releases.
 
-use muster_types::host_facts;
+use muster_types::shell::quote;
+use muster_types::{PlaceIdentity, host_facts};
 
 /// Without this, needrestart may restart any service after each run of apt.
 pub const NO_RESTARTS: (&str, &str) = ("NEEDRESTART_SUSPEND", "1");
@@ -27,6 +28,15 @@ pub const RELEASED_SSHD_RELOAD: &str = "[ -d /run/systemd/system ] || exit 0\nfo
                           systemctl cat $unit >/dev/null 2>&1 || continue\n  \
                           if systemctl --quiet is-active $unit; then exec systemctl reload $unit; fi\n  \
                           exec systemctl try-restart $unit\ndone";
+
+/// The functions that examine places of data. They need none of the others.
+pub const DATA_FUNCTIONS: &str = include_str!("data.sh");
+
+/// The arguments that those functions take for one place.
+pub fn data_place(path: &str, recorded: Option<&PlaceIdentity>, needs_folder: bool) -> String {
+    let PlaceIdentity { mount, uuid, has_folder } = recorded.filter(|it| !it.is_unused()).cloned().unwrap_or_default();
+    format!("{} {} {} {}", quote(path), quote(&mount), quote(&uuid), needs_folder && has_folder)
+}
 
 const FUNCTIONS: [&str; 3] = [include_str!("sshd.sh"), include_str!("packages.sh"), include_str!("system.sh")];
 

@@ -158,7 +158,7 @@ fn role(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut F
         changes: changes::read(map, texts, out),
         optional: map.optional("optional", out).unwrap_or_default(),
         keep: map.optional("keep", out),
-        data: data::read(map, out),
+        data: data::read(node_settings::Author::Recipe, map, out),
         needs: parts::needs(map, out),
         ..features::switchable(owner, map, texts, out)
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Spanned, Tree};
 
-use super::{files, steps};
+use super::{data, files, steps};
 use crate::{Role, StepKind};
 
 /// The files next to a recipe or a cluster file. The methods report what cannot be read.
@@ -32,6 +32,7 @@ pub fn read_group(settings: &[Tree], neighbours: &mut dyn Neighbours, out: &mut 
     for tree in settings {
         let Some(mut map) = MapReader::new(tree, "the group", out) else { continue };
         let mut role = read(Author::Group, &mut map, neighbours, out);
+        role.data = data::read(Author::Group, &mut map, out);
         for step in &mut role.steps {
             let flag = match step.kind {
                 StepKind::Repository => "first",
@@ -55,6 +56,7 @@ fn drop_replaced(earlier: &mut Role, later: &Role) {
         later.files.iter().filter(|file| file.each.is_none() && file.when.is_none()).map(|file| &file.path.value);
     let others = replacing().filter(|step| step.kind.is_of_path() && step.kind != StepKind::Attributes);
     let paths: BTreeSet<&String> = files.chain(others.map(|step| &step.name.value)).collect();
+    earlier.data.retain(|name, _| !later.data.contains_key(name));
     earlier.files.retain(|file| !paths.contains(&file.path.value));
     earlier.steps.retain(|old| {
         !(old.kind.is_of_path() && paths.contains(&old.name.value)

@@ -26,7 +26,18 @@ pub(super) fn definitions() -> Entries {
 ("files", by_name("What each node has at these paths", &json!({"anyOf": [text("The text of the file"), object("", file)]})).example(json!({"/etc/motd": "Welcome to {{ node.name }}\n"}))),
 ("ensure", by_name("Tests by name, each with a command that makes it pass", &of_step(ensure())).example(json!({"locale": {"test": "locale -a | grep de_DE", "command": "locale-gen"}}))),
 ("units", by_name("Units of systemd, by name", &of_step(unit())).example(json!({"apt-daily.timer": {"state": "masked"}}))),
+("data", by_name("Lasting data by name; it protects the machines, and nothing that uses it starts without it", &object("", data())).example(json!({"uploads": {"paths": "/srv/uploads"}}))),
 ])
+}
+
+fn data() -> Entries {
+    let kind = json!({"description": "Whether a node has the only copy, or each node of the group has one", "enum": ["unique", "replicated"]});
+    entries([
+        ("paths", texts("Its folders").example("/srv/uploads")),
+        ("kind", kind.defaults_to("unique").example("replicated")),
+        ("units", texts("The units that use it; without this key, those of the group and of `all`").example("nginx")),
+        ("services", texts("The services that use it; without this key, all on the node").example("site")),
+    ])
 }
 
 fn by_name(description: &str, entry: &Value) -> Value {

@@ -68,7 +68,10 @@ rocky_9() {
     grep -v '^confdir' /etc/chrony/chrony.conf >/etc/chrony.conf
     put /etc/default/chrony 'DAEMON_OPTS="-x -f /etc/chrony.conf"'
     put /lib/systemd/system/dnf-automatic.timer '[Timer]' 'OnActiveSec=1d' '[Install]' 'WantedBy=timers.target'
-    put /lib/systemd/system/dnf-automatic.service '[Service]' 'ExecStart=true'
+    put /lib/systemd/system/dnf-automatic.service '[Service]' 'Type=oneshot' 'ExecStart=/usr/bin/dnf-automatic /etc/dnf/automatic.conf --timer'
+    # Debian has its code, but not its command.
+    put /usr/bin/dnf-automatic '#!/usr/bin/python3' 'import sys, dnf.automatic.main' 'sys.exit(dnf.automatic.main.main(sys.argv[1:]))'
+    chmod 755 /usr/bin/dnf-automatic
     if getent passwd slurm >/dev/null; then slurm_of_epel; fi
     empty_rpm_packages
 

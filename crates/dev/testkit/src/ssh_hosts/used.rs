@@ -142,6 +142,14 @@ impl UsedHost<'_> {
         self.call(&["attach_disk"]).success();
     }
 
+    /// Boots with a new `/dev/sdb` of this size, such as `1G`.
+    pub fn replace_disk(&self, size: &str) {
+        self.console("sync").success();
+        self.cut_power();
+        self.call(&["add_data_disk", size]).success();
+        self.power_on();
+    }
+
     pub fn address(&self) -> Ipv4Addr {
         read(&self.file("address")).parse().expect("only addresses are written there")
     }

@@ -32,7 +32,8 @@ install_system() {
 add_data_disk() {
     mkdir -p "$disks/files" "$devices"
     echo 'the only copy' >"$disks/files/measurements"
-    make_disk "$disks/data" 64M "$disks/files"
+    rm -f "$devices/sdb" "$devices/fuse"
+    make_disk "$disks/data" "${1:-64M}" "$disks/files"
 
     # The kernel frees a detached loop device when its last user ends, so none outlasts the test.
     device=$(losetup --find --show "$disks/data")

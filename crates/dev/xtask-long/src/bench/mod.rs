@@ -65,7 +65,9 @@ enum Name {
     Hosts(hosts::UpArgs),
     /// Files and accounts on ten hosts: the first `up`, an edit and no change; compared with pyinfra, and Ansible with Mitogen
     Configure(hosts::configure::Args),
-    /// The same job as a playbook, compared with Ansible with Mitogen over SSH
+    /// `status` of 100 nodes, compared with version 0.4, and the processor time of idle agents
+    Conditions(hosts::conditions::Args),
+    /// The job of `configure` as a playbook, compared with Ansible with Mitogen over SSH
     Play(hosts::configure::Args),
     /// `plan`, an edit and `history` with 200 and 2,000 simulated nodes, and after 1,000 versions
     Sizes(nodes::sizes::Args),
@@ -114,6 +116,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
         Name::Play(play) => ("play", hosts::configure::play(play, &program)?),
         Name::Configure(job) => ("configure", hosts::configure::run(job, &program)?),
+        Name::Conditions(conditions) => ("conditions", hosts::conditions::run(conditions, &program)?),
         Name::Sizes(sizes) => ("sizes", nodes::sizes::run(sizes, &program)?),
         Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),

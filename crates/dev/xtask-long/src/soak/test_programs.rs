@@ -107,7 +107,8 @@ fn watch(mut test: Command, figures: &mut Vec<String>) -> Result<Outcome> {
         say(&line);
 
         // The harness may have written the beginning of the line.
-        figures.extend(line.split_once(FIGURE).map(|(_, figure)| figure.trim().to_owned()));
+        let found = line.split_once(FIGURE).filter(|(before, _)| before.is_empty() || before.ends_with("... "));
+        figures.extend(found.map(|(_, figure)| figure.trim().to_owned()));
         has_run |= line.starts_with("test result: ok. 1 passed");
         if let Some(reason) = line.strip_prefix(SKIPPED) {
             is_skipped = true;
@@ -134,7 +135,8 @@ mod tests {
             ("echo 'test result: ok. 1 passed; 0 failed'; exit 101", Outcome::Failed),
             ("echo 'cannot run here: it needs root'; exit 101", Outcome::CouldNotRun),
         ] {
-            let test = command("sh", &["-c", &format!("echo 'test kill ... figure: kills 46/50'; {script}")]);
+            let lines = "echo 'web-1 configure: its file'; echo 'test kill ... figure: kills 46/50'";
+            let test = command("sh", &["-c", &format!("{lines}; {script}")]);
             let mut figures = Vec::new();
             assert_eq!(watch(test, &mut figures).unwrap(), outcome, "{script}");
             assert_eq!(figures[0], "kills 46/50");

@@ -245,6 +245,15 @@ pub const SOAKS: &[Soak] = &[
         ),
     },
     Soak {
+        name: "failures",
+        what: "On used hosts, the servers of `nfs`, `galera` and `slurm` lose their power, fill their disk, boot without it, \
+               get a new address, and are reinstalled. Each time, the status must name the host and the cause, and the \
+               commands that it prints must lead back, with all data. Also tests conditions, moved data, crashed \
+               daemons, and hosts that are away.",
+        sources: &[PROGRAM, HOSTS, RECIPES],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["failing_machines::"]).at_once(3)),
+    },
+    Soak {
         name: "stock-linux",
         what: "Boots Debian 13 in QEMU, with only cgroup v2, swap and logind. In log-ins through `ssh`, an ordinary \
                user runs the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, \

@@ -1,6 +1,8 @@
 //! `muster node`: operations on single nodes, while the others keep running.
 
+mod away;
 mod kept;
+mod silence;
 mod snapshot;
 mod update;
 
@@ -62,6 +64,11 @@ enum Verb {
     Rm(Worked),
     Snapshot(snapshot::Args),
     Kept(kept::Args),
+    Silence(silence::Args),
+    Away(away::Away),
+    Back(away::Back),
+    /// Accept data that was moved to another disk, and apply the file to its nodes
+    AcceptData(Worked),
 }
 
 #[derive(Debug, clap::Args)]
@@ -92,10 +99,13 @@ struct Worked {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(5)),
     documents: &[
+        away::DOCUMENTS,
         kept::DOCUMENTS,
+        silence::DOCUMENTS,
         snapshot::DOCUMENTS,
         update::DOCUMENTS,
         &[
+            DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-accept-data"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-drain"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-reboot"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-replace"),
@@ -114,6 +124,9 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match args.verb {
         Verb::Update(args) => Box::pin(update::run(args, context)).await,
+        Verb::Away(args) => Box::pin(away::mark(args, context)).await,
+        Verb::Back(args) => Box::pin(away::unmark(args, context)).await,
+        Verb::Silence(args) => Box::pin(silence::run(args, context)).await,
         Verb::Kept(args) => Box::pin(kept::run(args, context)).await,
         Verb::Snapshot(args) => Box::pin(snapshot::run(args, context)).await,
         _ => reported(perform(args, context)).await,
@@ -133,8 +146,9 @@ pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunE
         Verb::Update(args) => Box::pin(update::perform(args, context)).await.map(Some),
         Verb::Start(args) => args.change(NodeChange::Start, context).await,
         Verb::Replace(args) => args.change(NodeChange::Replace, context).await,
+        Verb::AcceptData(args) => args.change(NodeChange::AcceptData, context).await,
         Verb::Rm(args) => args.change(NodeChange::Remove, context).await,
-        Verb::Snapshot(_) | Verb::Kept(_) => Err(no_operation()),
+        Verb::Snapshot(_) | Verb::Kept(_) | Verb::Silence(_) | Verb::Away(_) | Verb::Back(_) => Err(no_operation()),
     }
 }
 

@@ -34,7 +34,7 @@ on store-1 'head -c 60M /dev/urandom > /var/log/muster-logs/monitor-1/filler'
 sed s/256/64/ cluster.yaml > smaller.yaml
 refused 'do not fit into 64 MiB' muster up smaller.yaml --yes
 
-on store-1 'systemctl stop muster-logs-server; kill -KILL "$(pidof glusterfsd)"'
+on store-1 'systemctl stop muster-logs-server gluster-pool; kill -KILL "$(pidof glusterfsd)"'
 eventually 'its journal does not reach store-1: Connection refused' muster status
 muster up
 eventually '^gone$' on monitor-1 'test -e /run/muster/warnings/logs || echo gone'

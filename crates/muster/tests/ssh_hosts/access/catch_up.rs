@@ -85,6 +85,26 @@ fn a_host_that_has_missed_a_reverted_run_gets_the_replacements_of_ended_access()
     miss_a_failed_run(true, "v1 ssh-rsa KEPT ssh-rsa NEW bob ALL=(root) /bin/id bob ALL=(root) /bin/sh bob 1\n");
 }
 
+#[test]
+fn a_killed_run_without_a_rollout_gives_no_replacements() {
+    let lab = Lab::new(2);
+    describe(&lab, 1, &format!("users: [{BOB}]"));
+    lab.muster("up").success();
+    lab.take_offline("a1");
+    let edit = "users: [{ name: bob, ssh_authorized_keys: [ssh-rsa NEW] }], \
+                runcmd: ['touch /run/held; while test -e /run/held; do sleep 0.2; done']";
+    describe_with_rollout(&lab, 2, edit, false);
+    let run = lab.sandbox.start(&["up", "--yes"]);
+    wait_for("the command", PATIENCE, || lab.try_on("a2", "test -e /run/held").then_some(()));
+    run.kill();
+    lab.hosts.run("a2", "rm /run/held");
+
+    lab.bring_online("a1");
+    start_agent(&lab);
+    serve_until(&lab, |status| !status.contains("has not ended there") && status.contains("access of bob has ended"));
+    lab.hosts.run("a1", "! grep -e BOB -e NEW ~bob/.ssh/authorized_keys");
+}
+
 fn miss_a_failed_run(rollout: bool, remaining_access: &str) {
     let lab = Lab::new(2);
     let first = "users: [{ name: bob, ssh_authorized_keys: [ssh-rsa OLD, ssh-rsa KEPT], primary_group: adm, groups: [users], \

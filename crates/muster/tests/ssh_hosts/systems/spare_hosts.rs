@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_testkit::Imitation;
 
-use super::{SLURM, imitation, typed, with_config};
+use super::{DISK_FOR_NFS, SLURM, imitation, typed, with_config};
 use crate::lab::{Lab, assert_says};
 
 /// Its unit deletes the work when it stops.
@@ -43,8 +43,7 @@ fn hosts_are_examined_and_tested_only_if_they_are_named_and_free() {
 fn survives_restarts(recipe: &str, count: u8, packages: &[&str], unit: &str) {
     let mut lab = imitation(Imitation::Ubuntu2404, count, packages);
     lab.sandbox = lab.sandbox.with_variable("MUSTER_SUDO_PASSWORD", lab.hosts.password().to_owned());
-    // Ganesha cannot export the overlay that is the root of these hosts.
-    lab.hosts.run("a1", "mkdir /data/nfs /srv/nfs && mount --bind /data/nfs /srv/nfs");
+    lab.hosts.run("a1", DISK_FOR_NFS);
     let hosts = format!("n[1-{count}]");
     let test =
         lab.sandbox.start(&["recipe", "test", recipe, "--only=units", "--hosts", &hosts, "--allow-destroy", &hosts]);

@@ -61,7 +61,13 @@ impl ApplyRefusal {
             Self::Replace { .. } => "mark the commands `rerun: true` if they may run again, or replace the node",
             Self::Invalid { .. } => "check the cluster file with `muster validate`",
             Self::TrialOver => "correct what cuts the node off, or raise `confirm_within` of the group's `rollout`",
-            Self::Journal(_) => "check whether the node's disk is full",
+            Self::Journal(error) => match error.kind() {
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                    "the node's disk is full, or has no free inodes; `muster status` names it"
+                }
+                io::ErrorKind::ReadOnlyFilesystem => "the node's disk is read-only; `muster status` says what to do",
+                _ => "`muster status` shows the faults of the node's disks",
+            },
         }
     }
 

@@ -16,7 +16,7 @@ use muster_types::Generation;
 use serde::{Deserialize, Serialize};
 
 const VERSION: u32 = 1;
-const FILE: &str = "journal";
+pub(super) const FILE: &str = "journal";
 /// The file is rewritten when it has grown by this much.
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
 

@@ -52,7 +52,7 @@ pub use error::{ApplyError, ApplyRefusal};
 pub(crate) use removal::Generated;
 pub use restore::restore_host;
 pub use steps::undo::{Restored, SharedFiles};
-pub(crate) use steps::{is_guarded_folder, make_folder};
+pub(crate) use steps::{Declared, is_guarded_folder, make_folder};
 pub(crate) use subprocess::run_briefly;
 
 use crate::certificates::CertificateStore;
@@ -62,6 +62,7 @@ use log::Logs;
 use progress::{EVENTS_MAX, Failure, Run, Slot};
 use removal::{List, Transition};
 use step_runner::{Mode, Worker};
+use steps::data::observer::DataObserver;
 use steps::{Machine, PowerDue};
 use trial::stored::TrialStore;
 
@@ -108,6 +109,7 @@ struct Shared {
     /// File with the access that documents have given to users.
     grants: PathBuf,
     certificates: Arc<CertificateStore>,
+    data: Arc<DataObserver>,
     boot_id: String,
     memory_kills: MemoryKills,
     supervisor: Supervisor,
@@ -197,6 +199,7 @@ impl Applier {
         settle_running(&mut journal, &config).map_err(failed)?;
         let shared = Arc::new(Shared {
             certificates: Arc::new(CertificateStore::new(&config.state_dir, &config.root)),
+            data: DataObserver::open(Machine::new(config.root.clone(), config.node.clone()), &folder),
             machine: Machine::new(config.root, config.node),
             logs: Logs::new(folder.join("logs")),
             scratch,
@@ -296,7 +299,7 @@ impl Applier {
         self.shared.lock().run.as_ref().is_some_and(|run| !run.steps().iter().any(|step| is_named(&step.kind)))
     }
 
-    async fn drifted_among(&self, find: fn(&Shared) -> Vec<String>) -> Vec<String> {
+    async fn drifted_among(&self, find: impl FnOnce(&Shared) -> Vec<String> + Send + 'static) -> Vec<String> {
         let shared = Arc::clone(&self.shared);
         let looked = tokio::task::spawn_blocking(move || find(&shared)).await;
         looked.unwrap_or_else(|error| {

@@ -44,7 +44,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         memory_kills: node.memory_kills.clone(),
     };
     let applier = Applier::open(config, node.supervisor.clone()).map_err(|source| AgentError::Applier { source })?;
-    parts.status(ConfigStatus { applier: applier.clone(), node: Arc::clone(&parts.node) });
+    parts.status(ConfigStatus { applier: applier.clone(), node: Arc::clone(&parts.node), comparing: Arc::default() });
     parts
         .routes(When::Enrolled, applier.clone())
         .post("/v1/config", configure)
@@ -62,19 +62,27 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(TRIAL.path, order_trial)
         .get(TOUCHED_UNITS.path, touched_units)
         .get("/v1/logs", logs);
+    super::steps::data::routes::add(parts, &applier);
     Ok(applier)
 }
 
 struct ConfigStatus {
     applier: Applier,
     node: Arc<Node>,
+    /// Held by the thread that looks for drift. A hung mount then takes one thread, and not another with each request.
+    comparing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[async_trait]
 impl StatusPart for ConfigStatus {
     async fn fill(&self, status: &mut StatusReply, drift: bool) {
         if drift {
-            status.drifted = self.applier.drifted_among(Shared::drifted).await;
+            let turn = Arc::clone(&self.comparing).lock_owned().await;
+            let compare = move |shared: &Shared| {
+                let _turn = turn;
+                shared.drifted()
+            };
+            status.drifted = self.applier.drifted_among(compare).await;
         }
         if self.applier.is_busy() {
             self.node.usage.touch();

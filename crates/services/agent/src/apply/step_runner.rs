@@ -16,6 +16,7 @@ use super::journal::{Done, Failed, Started, StepDetails};
 use super::limit::{Limit, PACKAGES_TIMEOUT};
 use super::progress::{Failure, Run, milliseconds};
 use super::removal::{Attempt, List, Stage};
+use super::steps::data::Gate;
 use super::steps::{self, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
@@ -145,9 +146,12 @@ impl Worker {
         if self.verify_sources().await.is_err() {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
+        let Ok(gate) = self.declare_data().await else {
+            return self.revoke_after_failure(&holders).await.and(Err(Stop));
+        };
         let removed = self.undo_removed(Stage::BeforeSteps).await;
         self.record_declared_units();
-        if removed.is_err() && self.has_due_undo() || self.steps().await.is_err() {
+        if removed.is_err() && self.has_due_undo() || self.steps(gate).await.is_err() {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
         self.enable_declared_units().await;
@@ -197,7 +201,7 @@ impl Worker {
         steps::kinds::software::source::verify(&source, is_offered, &mut context).await
     }
 
-    async fn steps(&mut self) -> Result<(), Stop> {
+    async fn steps(&mut self, mut gate: Gate) -> Result<(), Stop> {
         let held = List::read(&self.shared.folder).map(List::into_held_steps).unwrap_or_default();
         self.prepare_units()?;
         let files_end =
@@ -210,10 +214,11 @@ impl Worker {
                 self.run.warn("another document is to be applied; skipping the rest of this one".to_owned());
                 return Err(Stop);
             }
+            Box::pin(self.pass_gate(&mut gate, index)).await?;
             if after_files == Some(index) && held.is_empty() {
                 self.reload_for_removals(Attempt::First).await?;
             }
-            if held.contains(self.document.steps[index].id.as_str()) {
+            if held.contains(self.document.steps[index].id.as_str()) || gate.early_mounts.contains(&index) {
                 index += 1;
                 continue;
             }
@@ -228,7 +233,8 @@ impl Worker {
             }
             self.shared.certificates.assign_owners();
         }
-        if held.is_empty() { Ok(()) } else { Err(Stop) }
+        Box::pin(self.pass_gate(&mut gate, index)).await?;
+        if held.is_empty() { self.record_data().await } else { Err(Stop) }
     }
 
     fn section_end(&self, first: usize) -> usize {

@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use muster_api::check_text::{one_line, reason_in};
 use muster_api::{Check, CheckKind, MysqlLogin};
 use muster_http_api::{UrlError, http_get, resolve_and_connect};
 use muster_stdx::chain;
@@ -18,7 +19,6 @@ const NETWORK_LONGEST: Duration = Duration::from_secs(5);
 const COMMAND_LONGEST: Duration = Duration::from_secs(30);
 /// All checks wait for this call.
 const ALL_UNITS_LONGEST: Duration = Duration::from_secs(1);
-const TEXT_CHARACTERS_MAX: usize = 200;
 /// Exit code of `getent` for an unknown name.
 const NAME_NOT_FOUND: i32 = 2;
 /// Fails with the state of the unit `$0`, and the last lines of its log.
@@ -40,19 +40,6 @@ pub(super) fn longest(kind: &CheckKind) -> Duration {
         CheckKind::Ping | CheckKind::Agent | CheckKind::Port { .. } | CheckKind::Url { .. } | CheckKind::Mysql(_) => {
             NETWORK_LONGEST
         }
-    }
-}
-
-/// A description for people, such as `port 8080`.
-pub(super) fn describe(kind: &CheckKind) -> String {
-    match kind {
-        CheckKind::Ping => "ping".to_owned(),
-        CheckKind::Agent => "agent".to_owned(),
-        CheckKind::Port { port } => format!("port {port}"),
-        CheckKind::Url { url } => format!("url {}", one_line(url)),
-        CheckKind::Command { command } => format!("command {}", one_line(&command.join(" "))),
-        CheckKind::Unit { name } => format!("unit {}", one_line(name)),
-        CheckKind::Mysql(login) => one_line(&login.to_string()),
     }
 }
 
@@ -163,8 +150,7 @@ async fn execute(words: &[String]) -> Result<(), Miss> {
         return Ok(());
     }
     let output = String::from_utf8_lossy(&ran.output);
-    let last = output.lines().rev().map(one_line).find(|line| !line.is_empty());
-    Err(Miss::NotYet(last.unwrap_or_else(|| format!("it {}", ended(ran.end)))))
+    Err(Miss::NotYet(reason_in(&output).unwrap_or_else(|| format!("it {}", ended(ran.end)))))
 }
 
 fn ended(end: End) -> String {
@@ -182,15 +168,5 @@ fn describe_error(error: &io::Error) -> String {
         io::ErrorKind::NetworkUnreachable => "network unreachable".to_owned(),
         io::ErrorKind::TimedOut => "no answer".to_owned(),
         _ => one_line(&error.to_string()),
-    }
-}
-
-/// Makes the output of a program fit into one line of a terminal.
-fn one_line(text: &str) -> String {
-    let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let clean = clean.trim();
-    match clean.char_indices().nth(TEXT_CHARACTERS_MAX) {
-        None => clean.to_owned(),
-        Some((end, _)) => format!("{}…", &clean[..end]),
     }
 }

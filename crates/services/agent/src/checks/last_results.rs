@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use muster_api::{CheckEvent, CheckState, HealthReport};
+use muster_api::{CheckEvent, CheckState, HealthReport, check_text};
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::resources::memory_kills::MemoryKills;
 
-/// A check without any result after this time counts as failing when its owner gives up.
+/// A check without any result after this time counts as unknown when its owner gives up.
 const ANSWER_LONGEST: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Outcomes {
         let waited = self.begun.elapsed();
         let failing = self.names.iter().enumerate().filter_map(|(index, name)| match reasons.get(&index) {
             Some(reason) => reason.as_ref().map(|reason| format!("{name}: {reason}")),
-            None if waited >= ANSWER_LONGEST => Some(format!("{name}: no answer within {} s", waited.as_secs())),
+            None if waited >= ANSWER_LONGEST => Some(check_text::without_result(name, waited)),
             None => None,
         });
         let failing: Vec<String> = failing.collect();

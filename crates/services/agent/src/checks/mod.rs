@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use muster_api::{Check, CheckEvent, CheckKind, CheckState};
+use muster_api::{Check, CheckEvent, CheckKind, CheckState, check_text};
 use muster_stdx::{Backoff, OnError, Supervisor};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -58,7 +58,7 @@ fn run(
     let (events, receiver) = mpsc::channel(EVENTS_MAX);
     let last = Arc::clone(last);
     supervisor.spawn("checks", OnError::Log, async move {
-        let outcomes = Outcomes::new(checks.iter().map(|check| attempt::describe(&check.kind)).collect());
+        let outcomes = Outcomes::new(checks.iter().map(|check| check_text::describe(&check.kind)).collect());
         watch(&checks, address, &events, &outcomes, &last).await;
         outcomes.keep(&last);
         Ok::<(), Infallible>(())
@@ -180,7 +180,7 @@ impl Watched<'_> {
 
     /// Ignores a closed channel: `watch` notices it.
     async fn report(&self, state: CheckState, reason: Option<String>) {
-        let check = attempt::describe(&self.check.kind);
+        let check = check_text::describe(&self.check.kind);
         let event = CheckEvent { index: self.index, check, state, reason };
         self.outcomes.take(&event);
         self.events.send(event).await.ok();

@@ -11,6 +11,7 @@ mod metrics;
 mod monitor;
 pub(crate) mod routes;
 mod setup;
+mod shutdown;
 mod signed_commands;
 mod view;
 
@@ -266,6 +267,11 @@ impl Membership {
                 stop.run_until_cancelled(serving).await.unwrap_or(Ok(()))
             });
         }
+        let (membership, ended) = (self.clone(), stop.clone());
+        self.0.node.supervisor.spawn("shutdown requests", OnError::Log, async move {
+            ended.run_until_cancelled(membership.announce_shutdowns()).await;
+            Ok::<_, Infallible>(())
+        });
         self.0.node.supervisor.spawn("gossip", OnError::Log, async move {
             let _stopped = stopped.drop_guard();
             service.run(stop).await;

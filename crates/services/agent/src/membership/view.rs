@@ -1,5 +1,6 @@
 //! Describes the cluster as this member sees it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_api::{MemberStatus, SuspicionReport, View};
@@ -8,7 +9,7 @@ use muster_gossip_net::Metrics;
 use muster_types::fold_names;
 use parking_lot::Mutex;
 
-use super::Setup;
+use super::{Setup, shutdown};
 
 /// Maximum number of doubts in one answer; in a cluster with more failures, other members report the rest.
 const DOUBTS_MAX: usize = 256;
@@ -30,12 +31,14 @@ impl Folded {
 pub(super) fn view(gossip: &Gossip, now: Time, setup: &Setup, metrics: &Metrics, folded: &Folded) -> View {
     let mut alive = Vec::new();
     let mut doubts = Vec::new();
+    let mut shutdowns = BTreeMap::new();
     for member in gossip.members() {
         let peer = gossip.peer(&member.name);
         let status = status_of(member, peer);
         if status == MemberStatus::Alive {
             alive.push(&member.name);
         }
+        shutdowns.extend(member.tags.get(shutdown::TAG).map(|id| (member.name.to_string(), id.clone())));
         // The gossip does not suspect a member that only answers over TCP, but the owner should know about it.
         let is_doubted = status != MemberStatus::Alive || peer.is_some_and(|peer| peer.stream_only.is_some());
         if is_doubted && doubts.len() < DOUBTS_MAX {
@@ -48,6 +51,7 @@ pub(super) fn view(gossip: &Gossip, now: Time, setup: &Setup, metrics: &Metrics,
         doubts,
         health_score: gossip.stats().health_score,
         alone: None,
+        shutdowns,
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod facts;
 mod hardware;
 pub(crate) mod idle;
 pub(crate) mod load;
+pub(crate) mod machine;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;
 pub(crate) mod reboot;

@@ -1,54 +1,14 @@
-//! Reports the mounts of logical volumes. It runs no program of LVM, which would take locks and wake disks at every request.
+//! Finds the mounts of logical volumes. It runs no program of LVM, which would take locks and wake disks at every request.
 
-use std::io;
-use std::path::{Path, PathBuf};
-
-use async_trait::async_trait;
-use muster_api::{MOUNTS_PART, MountState, StatusReply, VolumeMount};
-
-use crate::parts::{Parts, StatusPart};
+use muster_api::{MountState, VolumeMount};
 
 /// What the steps of `muster-volume` write to fstab.
 const OPTIONS: &str = "defaults,nofail,x-systemd.device-timeout=10min";
 const SHRINK_MARK: &str = "#muster-shrink-";
 const MOUNTS_MAX: usize = 256;
 
-struct Mounts {
-    root: PathBuf,
-}
-
-pub(crate) fn add(parts: &mut Parts) {
-    let root = parts.node.root.clone();
-    parts.status(Mounts { root });
-}
-
-#[async_trait]
-impl StatusPart for Mounts {
-    async fn fill(&self, status: &mut StatusReply, _drift: bool) {
-        // Without the part, the volumes count as unknown.
-        if let Ok(Ok(mounts)) = measure(&self.root).map(serde_json::to_value) {
-            status.parts.insert(MOUNTS_PART.to_owned(), mounts);
-        }
-    }
-}
-
-fn measure(root: &Path) -> io::Result<Vec<VolumeMount>> {
-    let read = |path: &str| fs_err::read(root.join(path)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    let fstab = match read("etc/fstab") {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        fstab => fstab?,
-    };
-    let mut mounts = parse(&fstab, &read("proc/mounts")?);
-    for mount in mounts.iter_mut().filter(|mount| matches!(mount.state, MountState::Writable | MountState::ReadOnly)) {
-        if let Ok(usage) = nix::sys::statvfs::statvfs(mount.path.as_str()) {
-            mount.used_bytes = Some(usage.blocks().saturating_sub(usage.blocks_free()) * usage.fragment_size());
-            mount.free_bytes = Some(usage.blocks_available() * usage.fragment_size());
-        }
-    }
-    Ok(mounts)
-}
-
-fn parse(fstab: &str, mounted: &str) -> Vec<VolumeMount> {
+/// `mounted` is the text of /proc/mounts. The sizes are left open.
+pub(super) fn parse(fstab: &str, mounted: &str) -> Vec<VolumeMount> {
     let mut mounts: Vec<VolumeMount> = fstab.lines().filter_map(managed).collect();
     for found in mounted.lines().filter_map(active) {
         match mounts.iter_mut().find(|known| (&known.volume, &known.path) == (&found.volume, &found.path)) {

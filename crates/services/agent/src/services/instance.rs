@@ -68,7 +68,10 @@ impl Slot {
             let (service, limit) =
                 (job.instance.clone(), Duration::from_millis(job.program.stop_timeout_ms + PROBE_MS));
             let reason = match timeout(limit, turn.lock()).await {
-                Ok(_turn) => run(&running, with_secrets(&running, job).await, lease).await,
+                Ok(_turn) => match running.services.applier.require_data(&job.service).await {
+                    Ok(()) => run(&running, with_secrets(&running, job).await, lease).await,
+                    Err(reason) => reason,
+                },
                 Err(_) => "the node cannot make sure that it is stopped; its log says why".to_owned(),
             };
             tracing::info!(service, fence, reason, "a service has ended");

@@ -2,13 +2,16 @@
 //!
 //! Renewals follow these records, and never what a node reports: a node must not choose its own names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::certificates::{CertificateDefinition, CertificateUse};
-use muster_pki::named::{Authorities, CaError, Holder, Reason};
+use muster_pki::named::{Authorities, CaError, Holder, NamedCa, NewCa, Reason};
 use muster_store::{Documents, Write};
 use muster_types::{ClientToken, ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
+
+/// A cluster with this document is a sandbox copy of a file with hosts.
+pub const SANDBOX_COPY: &str = "sandbox-copy";
 
 /// The certificates of one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,15 +26,45 @@ pub struct Declared {
 #[derive(Debug, Clone)]
 pub struct NodeCertificates {
     pub(super) cluster: ClusterName,
-    pub(super) authorities: Authorities,
+    /// All documents of the state.
+    state: Documents,
     documents: Documents,
 }
 
 impl NodeCertificates {
     /// `documents`: all of the state.
     pub fn new(documents: &Documents, cluster: &ClusterName) -> Self {
-        let (authorities, documents) = (Authorities::new(documents), documents.cluster(cluster).at("certificates"));
-        Self { cluster: cluster.clone(), authorities, documents }
+        Self {
+            cluster: cluster.clone(),
+            state: documents.clone(),
+            documents: documents.cluster(cluster).at("certificates"),
+        }
+    }
+
+    /// The CA that has this name in the cluster. A sandbox copy gets one of its own at the first use.
+    pub fn ca(&self, name: &str) -> Result<NamedCa, CaError> {
+        let Some(own) = self.own_authorities()? else { return Authorities::new(&self.state).open(name) };
+        match own.open(name) {
+            // Another process may create it meanwhile.
+            Err(CaError::Unknown { .. }) => {
+                own.create(name, &NewCa::default()).or_else(|error| own.open(name).or(Err(error)))
+            }
+            opened => opened,
+        }
+    }
+
+    /// The CAs of a sandbox copy, which are deleted with it.
+    fn own_authorities(&self) -> Result<Option<Authorities>, CaError> {
+        let documents = self.state.cluster(&self.cluster);
+        Ok(documents.contains(SANDBOX_COPY)?.then(|| Authorities::new(&documents)))
+    }
+
+    /// The names of the CAs of `muster ca` that its nodes have files of.
+    pub fn shared_cas(&self) -> Result<BTreeSet<String>, CaError> {
+        if self.own_authorities()?.is_some() {
+            return Ok(BTreeSet::new());
+        }
+        Ok(self.all()?.into_values().flat_map(|node| node.definitions).map(|definition| definition.ca).collect())
     }
 
     pub fn all(&self) -> Result<BTreeMap<NodeName, Declared>, CaError> {
@@ -106,7 +139,7 @@ impl NodeCertificates {
     /// `is_chosen` also gets the name of the CA.
     fn revoke(&self, is_chosen: impl Fn(&Holder, &str) -> bool) -> Result<(), CaError> {
         let now = Timestamp::now();
-        for mut ca in self.authorities.all()? {
+        for mut ca in self.own_authorities()?.unwrap_or_else(|| Authorities::new(&self.state)).all()? {
             let mut records = ca.records()?;
             records.retain(|record| {
                 let holder = record.holder.as_ref().filter(|holder| holder.cluster == self.cluster);

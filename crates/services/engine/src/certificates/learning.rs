@@ -31,7 +31,7 @@ impl NodeCertificates {
         let mut unknown = Vec::new();
         for entry in &installed.certificates {
             let definition = &entry.definition;
-            let mut ca = match self.authorities.open(&definition.ca) {
+            let mut ca = match self.ca(&definition.ca) {
                 Err(CaError::Unknown { name, .. }) => {
                     unknown.push(name);
                     continue;

@@ -15,7 +15,7 @@ use muster_api::certificates::{
 use muster_pki::named::{CaError, Holder, NamedCa, PublicKey, Record, Request};
 use muster_types::{ClientToken, NodeName, SignedDuration, Timestamp};
 
-pub use declared::{Declared, NodeCertificates};
+pub use declared::{Declared, NodeCertificates, SANDBOX_COPY};
 pub use need::Need;
 
 use crate::{AgentLink, LinkError};
@@ -104,7 +104,7 @@ impl NodeCertificates {
             if occasion == Occasion::TrustOnly && !matches!(need, Need::Trust | Need::Renewal(_)) {
                 continue;
             }
-            let mut ca = self.authorities.open(&definition.ca)?;
+            let mut ca = self.ca(&definition.ca)?;
             ca.require_newest()?;
             let mut signed = None;
             if need.needs_certificate() && definition.usage != CertificateUse::Trust && occasion != Occasion::TrustOnly
@@ -137,7 +137,7 @@ impl NodeCertificates {
     ) -> Result<Vec<Observed>, CaError> {
         let now = Timestamp::now();
         let observe = |definition: &CertificateDefinition| {
-            let ca = self.authorities.open(&definition.ca)?;
+            let ca = self.ca(&definition.ca)?;
             let found = installed.certificates.iter().find(|found| found.definition.name == definition.name);
             let record =
                 found.and_then(|found| found.serial.as_deref()).map(|serial| ca.record(serial)).transpose()?.flatten();

@@ -15,7 +15,7 @@ use super::context::LastView;
 use super::desired::{ports, volumes};
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
-use super::hosts::listed_machines;
+use super::hosts::{listed_machines, sandbox_copy};
 use super::load::{Loader, files_of, with_inventories};
 use super::{Compiled, Options, Rejected, Retained, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
@@ -73,9 +73,11 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         inventories.report(&mut diagnostics);
         return Err(rejected(sources, diagnostics));
     };
+    diagnostics.extend(sandbox_copy::check_name(&spec, options));
     override_spec(&mut spec, options.name, retained);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     let volumes = volumes::read(&mut spec, &mut diagnostics);
+    let volumes = sandbox_copy::isolate(&mut spec, volumes, options);
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
     let mut loader = Loader::new(&folders);
     let (mut groups, mut servers) = (BTreeMap::new(), BTreeMap::new());
@@ -94,6 +96,9 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
             diagnostics: &mut diagnostics,
         };
         let mut ready = bench.group(group, choice);
+        if sandbox_copy::is_wanted(&spec, options) {
+            ready.forget_host_settings();
+        }
         if let Some(listed) = factory.and_then(Factory::listed_machines) {
             let server = listed_machines::describe(&mut ready, (&spec, group), listed, &mut diagnostics);
             servers.extend(server.map(|server| (group.name.clone(), server)));
@@ -106,7 +111,8 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
     diagnostics.extend(role_needs(&mut spec, &groups));
     diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));
     diagnostics.extend(unused_vars(&spec, &groups));
-    let wanted_secrets = loader.loaded().flat_map(|recipe| secrets::wanted(recipe, &groups)).collect();
+    let of_recipes = loader.loaded().flat_map(|recipe| secrets::wanted(recipe, &groups));
+    let wanted_secrets = of_recipes.chain(sandbox_copy::placeholders(&spec, options)).collect();
     diagnostics.extend(secrets::unknown(&spec.secrets, &wanted_secrets));
     inventories.report(&mut diagnostics);
     // Other files stay the same version when a variable of Ansible changes.
@@ -137,6 +143,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         folders: folders.clone(),
         earlier: BTreeMap::new(),
         left_earlier: BTreeMap::new(),
+        excused: BTreeMap::new(),
         renderer: None,
     };
     finish(compiled, diagnostics)

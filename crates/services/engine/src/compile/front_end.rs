@@ -124,6 +124,7 @@ impl<'a> ClusterBuilder<'a> {
             folders: Folders::default(),
             earlier: BTreeMap::new(),
             left_earlier: BTreeMap::new(),
+            excused: BTreeMap::new(),
             renderer: Some(renderer),
         };
         finish(compiled, self.diagnostics)

@@ -51,6 +51,8 @@ pub(super) struct Group {
     pub(super) hooks: Vec<PreparedHook>,
     /// Those of its recipes and its own, each with a position in `recipes`.
     pub(super) certificates: Vec<(usize, Prepared)>,
+    /// The same for the observed places of data.
+    pub(super) data: Vec<(usize, Prepared)>,
     /// `without_login`, `closes` and `starts` of its recipes.
     declarations: Vec<Part>,
     /// Known after the trial rendering.
@@ -137,6 +139,7 @@ impl Group {
             host_folders: Vec::new(),
             hooks: Vec::new(),
             certificates: Vec::new(),
+            data: Vec::new(),
             declarations: Vec::new(),
             open_ports: BTreeSet::new(),
             for_owner: Arc::default(),
@@ -159,6 +162,13 @@ impl Group {
     /// Whether its nodes are listed machines.
     pub(super) fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
+    }
+
+    /// Keeps the names and variables of its hosts, but tells the provider nothing of them.
+    pub(super) fn forget_host_settings(&mut self) {
+        for host in &mut self.hosts {
+            *host = Tree::map::<String>([], host.span);
+        }
     }
 
     /// The `index` that the other methods take: the position of the node's host from 1, or else the node's number.
@@ -316,6 +326,7 @@ impl GroupBuilder<'_, '_> {
                 .collect(),
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
             certificates: self.prepare_each(given.certificates),
+            data: self.prepare_each(given.data),
             declarations: self.parts(given.declarations),
             open_ports: BTreeSet::new(),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
@@ -345,6 +356,7 @@ impl GroupBuilder<'_, '_> {
             &mut found,
         );
         self.diagnostics.append(&mut found.diagnostics);
+        given.add_data_of_group(&roles);
         let changed = roles.iter().flat_map(|role| &role.files).filter(|file| file.changed_by_commands);
         given.for_owner.changed_by_commands.extend(changed.map(|file| file.path.value.clone()));
         given.for_owner.uses_facts = ["facts.system", "facts.version", "facts.family"]

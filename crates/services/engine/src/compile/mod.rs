@@ -133,6 +133,8 @@ pub struct Compiled {
     pub(crate) earlier: BTreeMap<NodeName, Rendered>,
     /// The items that have left in runs without `prune`, by the nodes that have missed those runs.
     pub left_earlier: BTreeMap<NodeName, BTreeSet<String>>,
+    /// The checks that this run leaves out, since they need a server that is off.
+    pub excused: BTreeMap<NodeName, Vec<muster_api::CheckKind>>,
     /// Renders the nodes, if the file is one of another program.
     renderer: Option<Arc<dyn NodeRenderer>>,
 }

@@ -33,9 +33,14 @@ impl Compiled {
         &self.secrets
     }
 
-    /// The secrets for which the file names a source, each with the folder to which a path in it is relative.
+    /// The secrets for which the file names a source, each with the folder to which a path in it is relative. A sandbox copy
+    /// generates them instead.
     pub fn brought_secrets(&self) -> impl Iterator<Item = (&SecretSpec, &Path)> {
-        self.spec.secrets.iter().map(|secret| (secret, self.folders.of(secret.span)))
+        self.spec
+            .secrets
+            .iter()
+            .filter(|_| !self.is_sandbox_copy())
+            .map(|secret| (secret, self.folders.of(secret.span)))
     }
 
     /// The values of all secrets that templates use, so that they can be redacted.

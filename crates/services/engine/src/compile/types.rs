@@ -104,14 +104,24 @@ pub struct RecipeSettings {
     pub systems: BTreeMap<String, SupportedSystems>,
 }
 
-/// An entry of `data` of a recipe.
+/// An entry of `data` of a recipe or a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeclaredData {
-    /// `RECIPE/NAME`.
+    /// `RECIPE/NAME` or `group/NAME`.
     pub key: String,
     pub kind: DataKind,
     /// The paths of the files of its role, by which a node that has that role already is recognised.
     pub files: Vec<String>,
+}
+
+impl DeclaredData {
+    /// Takes the place of the recipe in the keys of a group's own data.
+    pub(crate) const GROUP: &str = "group";
+
+    /// Such an entry says that what is in its place belongs to the group, so nothing there is foreign.
+    pub(crate) fn is_of_group(&self) -> bool {
+        self.key.split('/').next() == Some(Self::GROUP)
+    }
 }
 
 /// A script on a node that the owner runs, and whose result it records.

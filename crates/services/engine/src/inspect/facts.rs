@@ -219,7 +219,9 @@ pub(crate) fn facts(
         let status = reply.and_then(|reply| reply.as_ref().ok());
         let record = observation.records.get(&node.name);
         let comparison = Comparison { desired_state, node: &node.name, record, status, is_unattended };
-        let change = match desired_state.render(&node.name, &known.members) {
+        let rendered = desired_state.render(&node.name, &known.members);
+        let of_data = rendered.as_ref().ok().zip(status).and_then(|(rendered, status)| data_reason(rendered, status));
+        let change = match rendered {
             Ok(rendered) if rendered.follows => {
                 let change = comparison.later(&rendered, known, observation);
                 known.followers.insert(node.name.clone(), rendered.left_out);
@@ -234,7 +236,7 @@ pub(crate) fn facts(
         let change = with_place(with_drift(change, status), status, &node.place, separated.contains(&node.name));
         let change = with_values(change, known.members.0.get(&node.name), node);
         let change = with_protection(with_volumes(change, record, node), record, status, node);
-        let change = match (reasons.get(&node.name), change) {
+        let change = match (reasons.get(&node.name).copied().or(of_data.as_deref()), change) {
             (Some(reason), Change::None | Change::Later { .. }) => apply(reason),
             (_, change) => change,
         };
@@ -385,6 +387,17 @@ fn with_values(change: Change, member: Option<&Member>, node: &DesiredNode) -> C
         (Some(key), Change::None | Change::Later { .. }) => apply(&format!("`{key}` has not run on it")),
         (_, change) => change,
     }
+}
+
+/// Data is declared beside the document, so the hash does not show its changes.
+fn data_reason(rendered: &Rendered, status: &StatusReply) -> Option<String> {
+    let report = status.data()?;
+    if report.declared == rendered.origins.data {
+        return report.problems.into_iter().next().map(|problem| problem.cause);
+    }
+    let reason =
+        if report.declared.is_empty() { "its data is not recorded yet" } else { "its declared data has changed" };
+    Some(reason.to_owned())
 }
 
 fn with_volumes(change: Change, record: Option<&NodeRecord>, node: &DesiredNode) -> Change {

@@ -17,6 +17,7 @@ use crate::events::Emitter;
 use crate::inspect::held_data::{is_lost, only_copies};
 use crate::inspect::observe::{Available, observe_available, volumes_of};
 use crate::inspect::peer_reports::peer_reports;
+use crate::members::rings::views;
 use crate::providers::Providers;
 use crate::{Engine, EngineError};
 
@@ -32,6 +33,8 @@ pub struct ClusterHealth {
     pub statements: BTreeMap<NodeName, NodeReports>,
     /// Nodes that a run started to set up but did not finish.
     pub unfinished: BTreeSet<NodeName>,
+    /// Nodes that have announced their shutdown and no longer answer, each with the id of that announcement.
+    pub shut_down: BTreeMap<NodeName, String>,
 }
 
 impl ClusterHealth {
@@ -88,6 +91,11 @@ impl Engine {
             machines.insert(node, machine);
         }
         let peers = peer_reports(&replies, machines.keys());
+        let announced: BTreeMap<&str, &String> =
+            views(&replies).into_iter().flat_map(|(_, view)| &view.shutdowns).map(|(node, id)| (&**node, id)).collect();
+        for node in machines.keys().filter(|node| !matches!(replies.get(*node), Some(Ok(_)))) {
+            cluster_health.shut_down.extend(announced.get(node.as_str()).map(|id| (node.clone(), (*id).clone())));
+        }
         let statements = machines.into_iter().map(|(node, machine)| {
             let (agent, peers) = (agent(replies.get(&node)), summary(peers.get(&node)));
             let (help_max, restart_time) = help_max.get(&node).copied().unwrap_or(NO_LIMITS);

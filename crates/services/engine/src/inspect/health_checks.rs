@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use muster_api::{Check, CheckEvent, CheckKind, CheckState, ConfigPhase, StatusReply};
+use muster_api::{Check, CheckEvent, CheckKind, CheckState, ConfigPhase, StatusReply, check_text};
 use muster_provider::Machine;
 use muster_store::NodeRecord;
 use muster_types::{MachineId, NodeName, Phase, SignedDuration, Timestamp};
@@ -26,7 +27,7 @@ use crate::inspect::probes::Target;
 pub(crate) struct CheckTimeouts {
     /// A check fails if it keeps failing for this long.
     fails_for: Duration,
-    /// A check without a result after this time counts as failing.
+    /// A check without a result after this time has not passed.
     answer_longest: Duration,
 }
 
@@ -67,6 +68,7 @@ pub(crate) struct CheckInputs<'a> {
 }
 
 /// The checks of one node.
+#[derive(Clone)]
 struct Subject {
     node: NodeName,
     agent: Arc<dyn AgentLink>,
@@ -93,6 +95,17 @@ pub(crate) async fn diagnose(
     let mut found: Failing = stream::iter(asked).buffer_unordered(queries_max).collect().await;
     found.retain(|_, failing| !failing.is_empty());
     found
+}
+
+/// Runs each check of a node by itself, and returns those that do not pass soon.
+pub(crate) async fn failing_checks(config: &EngineConfig, ground: &CheckInputs<'_>, node: &NodeName) -> Vec<CheckKind> {
+    let Some(all) = ground.subject(node) else { return Vec::new() };
+    let mut attempts = Vec::new();
+    for check in all.checks.clone() {
+        let one = Subject { checks: vec![check.clone()], outside: None, ..all.clone() };
+        attempts.push(async move { (!one.failing(config, FOR_DISPLAY).await.is_empty()).then_some(check.kind) });
+    }
+    join_all(attempts).await.into_iter().flatten().collect()
 }
 
 /// Gives these checks of a node the longest of their timeouts to pass. Returns the failing ones.
@@ -188,7 +201,7 @@ impl Subject {
         loop {
             tries += 1;
             let heard = match timeout_at(deadline, link.checks(&asked)).await {
-                Ok(Ok(events)) => listen(events, asked.len(), deadline, patience).await,
+                Ok(Ok(events)) => listen(events, &asked, deadline, patience).await,
                 Ok(Err(error)) => Err(error),
                 Err(_) => Err(LinkError::Unreachable { reason: "no answer".to_owned() }),
             };
@@ -232,11 +245,11 @@ enum CheckProgress {
 /// Follows the checks until all have passed, one has failed for too long, or the time is up. Returns the failing ones.
 async fn listen(
     mut events: LinkStream<CheckEvent>,
-    checks: usize,
+    checks: &[Check],
     deadline: Instant,
     patience: CheckTimeouts,
 ) -> Result<Vec<String>, LinkError> {
-    let mut standings: Vec<CheckProgress> = (0..checks).map(|_| CheckProgress::Unanswered).collect();
+    let mut standings: Vec<CheckProgress> = checks.iter().map(|_| CheckProgress::Unanswered).collect();
     let mut broken = None;
     loop {
         let failing = standings.iter().filter_map(|standing| match standing {
@@ -275,6 +288,9 @@ async fn listen(
         }
     }
     let is_all_well = standings.iter().all(|standing| matches!(standing, CheckProgress::Passed));
+    let slow = standings.iter().zip(checks).filter(|(standing, _)| matches!(standing, CheckProgress::Unanswered));
+    let slow = slow.map(|(_, check)| check_text::describe(&check.kind));
+    let slow = slow.map(|name| check_text::without_result(&name, patience.answer_longest)).collect();
     let failing = standings.into_iter().filter_map(|standing| match standing {
         CheckProgress::Failing { words, .. } => Some(words),
         _ => None,
@@ -283,6 +299,6 @@ async fn listen(
     match broken {
         _ if is_all_well || !failing.is_empty() => Ok(failing),
         Some(error) => Err(error),
-        None => Ok(vec![format!("a check gave no result within {} s", patience.answer_longest.as_secs())]),
+        None => Ok(slow),
     }
 }

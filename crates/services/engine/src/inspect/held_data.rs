@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_plan::{Plan, Verb};
+use muster_api::{MOUNTS_PART, MountState, StatusReply, VolumeMount};
+use muster_plan::{Plan, ResourceChange, ResourceVerb, Verb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
-use muster_types::{DataClaim, DataKind, DataStage, GroupName, ResourceKind};
+use muster_types::{DataClaim, DataKind, DataStage, GroupName, NodeName, ResourceKind};
+use serde::Deserialize as _;
 
 use crate::compile::{DeclaredData, DesiredNode};
 use crate::inspect::observe::Observation;
@@ -27,7 +29,8 @@ pub(crate) fn own_claim(claims: &BTreeMap<String, DataClaim>, data: &DeclaredDat
 }
 
 /// The groups to which a recipe returns while each node still has its copy of the replicated data. They start together,
-/// as after a stop: the first node may have the oldest copy, and has no quorum alone.
+/// as after a stop: the first node may have the oldest copy, and has no quorum alone. So do groups whose hosts
+/// have all been reinstalled, if copies have survived.
 pub(crate) fn resuming_groups(desired: &[DesiredNode], observation: &Observation, plan: &Plan) -> BTreeSet<GroupName> {
     let has_copy = |node: &DesiredNode, data: &DeclaredData| {
         let Some(record) = observation.records.get(&node.name) else { return false };
@@ -44,7 +47,8 @@ pub(crate) fn resuming_groups(desired: &[DesiredNode], observation: &Observation
 
     let mut groups: BTreeSet<GroupName> = desired.iter().map(|node| node.group.clone()).collect();
     for node in desired {
-        let replicated: Vec<_> = node.recipes.data.iter().filter(|data| data.kind == DataKind::Replicated).collect();
+        let replicated: Vec<_> =
+            node.recipes.data.iter().filter(|data| data.kind == DataKind::Replicated && !data.is_of_group()).collect();
         if replicated.is_empty() || !replicated.iter().all(|data| has_copy(node, data)) {
             groups.remove(&node.group);
         }
@@ -52,7 +56,39 @@ pub(crate) fn resuming_groups(desired: &[DesiredNode], observation: &Observation
     for action in plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace)) {
         groups.remove(&action.group);
     }
+    for node in desired {
+        let mut replicated = node.recipes.data.iter().filter(|data| data.kind == DataKind::Replicated);
+        let mut peers = observation.records.values().filter(|record| record.group == node.group);
+        if replicated.any(|data| has_survived(plan.changes(), &node.name, &data.key))
+            && peers.all(|record| !has_machine(record, observation) || record.document_hash.is_none())
+        {
+            groups.insert(node.group.clone());
+        }
+    }
     groups
+}
+
+/// Whether the plan has found the recorded disk of this data on a host that it sets up anew.
+pub(crate) fn has_survived(changes: &[ResourceChange], node: &NodeName, key: &str) -> bool {
+    let mut added =
+        changes.iter().filter(|change| (change.verb, change.kind) == (ResourceVerb::Add, ResourceKind::Data));
+    added.any(|change| change.name == key && change.node.as_ref() == Some(node))
+}
+
+/// The cause and the remedy, if a node lacks its data or one of its volumes.
+pub(crate) fn missing_data(reply: &StatusReply) -> Option<(String, String)> {
+    if let Some(problem) = reply.data().and_then(|report| report.problems.into_iter().next()) {
+        return Some((problem.cause, problem.remedy));
+    }
+    let mounts = Vec::<VolumeMount>::deserialize(reply.parts.get(MOUNTS_PART)?).ok()?;
+    let VolumeMount { volume, path, .. } = mounts.into_iter().find(|mount| mount.state == MountState::Unmounted)?;
+    Some((
+        format!("its volume {volume} is not mounted at {path}"),
+        format!(
+            "check its disks with `muster volume ls`, then run `muster volume mount {volume} {path} --node {}`",
+            reply.node
+        ),
+    ))
 }
 
 /// A recipe gains files over time, and shares single ones with other recipes, so the majority decides.
@@ -69,6 +105,13 @@ pub(crate) fn is_lost(record: &NodeRecord, observation: &Observation) -> bool {
         .iter()
         .any(|intent| intent.node == record.name && intent.action == muster_store::IntentAction::Remove);
     record.machine.is_some() && !is_ordered && !has_machine(record, observation)
+}
+
+/// The nodes with lost machines to which the plan gives new ones.
+pub(crate) fn recreated(observation: &Observation, plan: &Plan) -> BTreeSet<NodeName> {
+    let new = plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
+    let records = new.filter_map(|action| observation.records.get(&action.node));
+    records.filter(|record| is_lost(record, observation)).map(|record| record.name.clone()).collect()
 }
 
 fn has_machine(record: &NodeRecord, observation: &Observation) -> bool {

@@ -2,6 +2,7 @@
 
 pub(crate) mod affected;
 pub(crate) mod connectivity;
+mod excused;
 pub(crate) mod facts;
 pub(crate) mod foreign_data;
 pub(crate) mod health;

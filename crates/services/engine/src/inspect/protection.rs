@@ -56,6 +56,7 @@ pub(crate) fn origins(record: Option<&NodeRecord>, desired: &DesiredNode, render
     Origins {
         is_protected: record.map_or(desired.keep, |record| is_protected(record, desired)),
         recorded: record.and_then(|record| record.document_hash.clone()),
+        data_identity: record.map(|record| Box::new(record.data.identity.clone())).filter(|it| !it.is_empty()),
         irreversible: Some(rendered.origins.rules.irreversible.keys().cloned().collect()),
         rules: muster_api::ChangeRules::default(),
         ..rendered.origins.clone()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use muster_api::{Check, CheckEvent, CheckKind, CheckState};
+use muster_api::{Check, CheckEvent, CheckKind, CheckState, check_text};
 use muster_stdx::Backoff;
 use muster_types::Phase;
 use tokio::time::Instant;
@@ -16,6 +16,7 @@ use crate::compile::Rendered;
 use crate::inspect::health_checks::remark;
 use crate::node::context::NodeRun;
 use crate::node::external_checks;
+use crate::node::volumes::presence;
 use crate::run::fault::{Fault, Stop};
 
 /// How often the machine's state is queried from the provider while a check does not pass.
@@ -30,6 +31,7 @@ pub(crate) async fn run_checks(
     link: &Arc<dyn AgentLink>,
     rendered: &Rendered,
 ) -> Result<(), Stop> {
+    Box::pin(presence::wait_until_mounted(node, rendered)).await?;
     let Rendered { checks, outside, .. } = rendered;
     let pings = checks.iter().filter(|check| check.kind == CheckKind::Ping).map(|check| check.timeout_ms).min();
     let asked = |check: &&Check| !matches!(check.kind, CheckKind::Ping | CheckKind::Agent);
@@ -153,8 +155,9 @@ async fn emit_waiting(node: &mut NodeRun<'_>, message: &str) {
 }
 
 fn failed(check: &str, reason: &str, limit: Duration) -> Fault {
+    let (reason, remedy) = check_text::split_remedy(reason);
     let message = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     let hint = "look at the node's services with `muster exec`, or raise the check's `timeout`";
     let reason = format!("check {check} did not pass within {} s{message}", limit.as_secs_f32());
-    Fault { step: Some(format!("check {check}")), ..Fault::new(reason, hint) }
+    Fault { step: Some(format!("check {check}")), ..Fault::new(reason, remedy.unwrap_or(hint)) }
 }

@@ -24,6 +24,7 @@ use crate::node::context::{NodeRun, Source};
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::from_owner::{downloads, packages};
 use crate::node::name_list::some;
+use crate::node::volumes::presence;
 use crate::node::{checks, owner_tasks, turns};
 use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
@@ -82,6 +83,7 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
+    Box::pin(presence::require_data(node, &rendered)).await?;
     Box::pin(gate::pass(node, &link, &rendered)).await?;
     let begun = Instant::now();
     apply(node, &link, &rendered, Reloads::IfChanged).await?;
@@ -286,6 +288,7 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
         reload: false,
         origins: muster_api::Origins {
             approved: crate::resources::configuration::removed_items(node.run.changes),
+            accepts_data: presence::acceptance(node),
             is_earlier: node.source == Source::FormerFile || node.run.desired_state.is_rollback(),
             ..origins.unwrap_or_default()
         },

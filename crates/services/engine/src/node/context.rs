@@ -236,6 +236,8 @@ impl<'a> NodeRun<'a> {
     /// A change that has failed on one node is not applied to the next one, which works.
     pub(crate) async fn stay_unchanged(&mut self, before: Phase, failed: &NodeName) -> NodeOutcome {
         let reason = format!("not changed: the same change has failed on {failed}");
+        let is_lost = self.run.with_lost_data.lock().contains(self.name());
+        let before = if is_lost { Phase::Failed } else { before };
         self.run.emitter.phase(self.name(), before, "", &reason).await;
         self.run.state.end(self.name(), Ok(()));
         // No other node may wait for its new address, or for its new list of peers.

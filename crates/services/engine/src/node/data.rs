@@ -10,7 +10,7 @@ use crate::EngineError;
 use crate::agents::output::{Output, output};
 use crate::compile::{DeclaredData, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
-use crate::inspect::held_data::{claims_of, own_claim};
+use crate::inspect::held_data::{claims_of, has_survived, own_claim};
 use crate::inspect::observe::volumes_of;
 use crate::inspect::protection::{is_protected, left_data, lifting};
 use crate::members::vpn::INVITED;
@@ -37,6 +37,13 @@ pub(crate) fn update_claims(node: &mut NodeRun<'_>) -> bool {
     node.record.data.claims = claims_of(&node.record, declared_data(node));
     for (key, hash) in data_paths(node) {
         node.record.data.places.entry(key).or_insert(hash);
+    }
+    // Software creates folders between runs, and an adopted node has no record yet.
+    if node.action.verb == muster_plan::Verb::Keep
+        && let Some(identity) =
+            node.run.replies.get(node.name()).and_then(|reply| reply.as_ref().ok()?.data()?.identity)
+    {
+        node.record.data.identity = identity;
     }
     before != node.record.data
 }
@@ -93,7 +100,9 @@ fn may_take_over(node: &NodeRun<'_>, data: &DeclaredData) -> bool {
             && change.name == data.key
             && change.node.as_ref() == Some(node.name())
     });
-    may_destroy(node, ResourceKind::Data, &data.key) || data.kind == DataKind::Disposable && is_named
+    data.is_of_group()
+        || may_destroy(node, ResourceKind::Data, &data.key)
+        || data.kind == DataKind::Disposable && is_named
 }
 
 /// Before the record loses its configuration. An existing host keeps its data when its node is replaced.
@@ -109,7 +118,14 @@ pub(crate) fn reset_data(node: &mut NodeRun<'_>) {
         .is_some_and(|desired| host_of(desired).is_some() && desired.machine_hash == node.record.machine_hash);
     if is_same_host {
         keep_data_of_host(node);
-        node.record.data.claims.values_mut().for_each(|claim| claim.stage = DataStage::Pending);
+        let (run, name) = (node.run, node.name());
+        let resumes = run.resuming.contains(&node.record.group);
+        for (key, claim) in &mut node.record.data.claims {
+            if !(resumes && has_survived(run.changes, name, key)) {
+                claim.stage = DataStage::Pending;
+            }
+        }
+        node.record.data.identity.places.retain(|key, _| has_survived(run.changes, name, key));
     } else {
         node.record.keep = node.desired.is_some_and(|desired| desired.keep);
         node.record.data = NodeData { volumes: Some([].into()), ..NodeData::default() };
@@ -149,16 +165,21 @@ pub(crate) async fn claim_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         }
         for data in new {
             let has_data = |other: &NodeRecord| {
-                own_claim(&claims_of(other, declared), data).is_some_and(|claim| claim.stage != DataStage::Pending)
+                let is_lost = run.with_lost_data.lock().contains(&other.name);
+                let claim = own_claim(&claims_of(other, declared), data).filter(|_| !is_lost);
+                claim.is_some_and(|claim| claim.stage != DataStage::Pending)
+                    || has_survived(run.changes, &other.name, &data.key)
             };
+            let resumes = run.resuming.contains(&node.record.group) && node.record.document_hash.is_some();
             let stage = match data.kind {
-                DataKind::Replicated if run.resuming.contains(&node.record.group) => DataStage::Complete,
+                DataKind::Replicated if resumes => DataStage::Complete,
                 DataKind::Replicated if !peers.iter().any(has_data) => DataStage::Founding,
                 _ => DataStage::Pending,
             };
             node.record.data.claims.insert(data.key.clone(), DataClaim { kind: data.kind, stage });
         }
         node.save().await?;
+        run.with_lost_data.lock().remove(node.name());
         drop(only_one);
     }
     store_searches(node).await?;

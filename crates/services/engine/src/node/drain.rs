@@ -150,8 +150,11 @@ pub(crate) async fn run_hooks(node: &mut NodeRun<'_>, kind: HookKind, reason: Re
     Ok(())
 }
 
-/// Whether the machine is stopped, so that it cannot run this hook, and does not need it either.
+/// Whether the machine is stopped or lost, so that it cannot run this hook, and does not need it either.
 fn has_nothing_to_end(node: &NodeRun<'_>, kind: HookKind) -> bool {
+    if node.machine.as_ref().is_some_and(|machine| machine.state == MachineState::Removing) {
+        return true;
+    }
     let Some(machine) = node.machine.as_ref().filter(|machine| machine.state == MachineState::Stopped) else {
         return false;
     };

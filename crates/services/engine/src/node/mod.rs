@@ -33,6 +33,7 @@ use crate::members::state::Blocked;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
 use crate::planning::change_rules::{gate, phases};
+use crate::report::causes::ways_around;
 use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
@@ -347,6 +348,11 @@ async fn fail(node: &mut NodeRun<'_>, mut fault: Fault) -> Result<NodeOutcome, E
     // The machine is queried again, since its state from before the failure does not explain it.
     if let Some(remark) = node.machine_problem(Duration::ZERO).await.filter(|remark| !fault.reason.contains(remark)) {
         fault.reason = format!("{}; its machine: {remark}", fault.reason);
+    }
+    if let Some(ways) =
+        node.machine.as_ref().and_then(|machine| ways_around(&node.record.cluster, node.name(), machine))
+    {
+        fault.hint = format!("{}; {ways}", fault.hint);
     }
     let is_create = node.intent.as_ref().is_some_and(|intent| intent.action == IntentAction::Create);
     if fault.uncertain || is_create && node.creation.may_have_machine {

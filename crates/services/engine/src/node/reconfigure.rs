@@ -9,6 +9,7 @@ use crate::members::versions::FollowerFailed;
 use crate::node::configure::Reloads;
 use crate::node::context::NodeRun;
 use crate::node::name_list::some;
+use crate::node::volumes::presence;
 use crate::node::{checks, configure, owner_tasks};
 use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, Stop};
@@ -48,6 +49,7 @@ pub(crate) async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> 
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
+    Box::pin(presence::require_data(node, &rendered)).await?;
     Box::pin(gate::pass(node, &link, &rendered)).await?;
     node.tally.applied += 1;
     configure::apply(node, &link, &rendered, Reloads::IfChanged).await?;

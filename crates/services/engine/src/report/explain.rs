@@ -1,6 +1,9 @@
 //! Explains why a node is in its state: what it waits for, the evidence, the likely cause, and what to do.
 
-use muster_api::{ConfigPhase, EventBody, GOSSIP_PORT, HealthReport, NodeStatus, PeerReport, StatusReply, StepOutcome};
+use muster_api::{
+    Condition, ConfigPhase, EventBody, GOSSIP_PORT, HealthReport, NodeStatus, PeerReport, StatusReply, StepOutcome,
+    check_text,
+};
 use muster_provider::{Machine, MachineState};
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp};
@@ -9,11 +12,13 @@ use serde::Serialize;
 
 use crate::agents::link::LinkError;
 use crate::desired_state::DesiredState;
-use crate::inspect::facts::{Reports, agents, query_agents};
+use crate::inspect::facts::{Reports, agents, ask_agents, query_agents};
 use crate::inspect::health_checks::remark;
 use crate::inspect::observe::observe_available;
 use crate::inspect::peer_reports::peer_reports;
+use crate::planning::recorded_nodes;
 use crate::redact::Redactor;
+use crate::report::causes;
 use crate::{Engine, EngineError};
 
 /// Version of the JSON form.
@@ -82,19 +87,30 @@ impl Engine {
         let Some(seen) = status.nodes.iter().find(|seen| seen.name == *node) else { return Ok(None) };
         let observation = observe_available(&self.config, cluster).await?.partial()?;
         let machine = observation.machine(node);
-        let replies = query_agents(&self.config, &agents(&self.config, &observation)).await;
+        let mut agents = agents(&self.config, &observation);
+        let mut replies = ask_agents(&self.config, &agents).await;
+        agents.retain(|name, _| name == node && matches!(replies.get(name), Some(Ok(_))));
+        // The search for drift gets no answer if a file is on a mount that hangs.
+        replies.extend(query_agents(&self.config, &agents).await.into_iter().filter(|(_, reply)| reply.is_ok()));
         let reply = replies.get(node);
         let peers = peer_reports(&replies, std::iter::once(node)).remove(node).unwrap_or_default();
         let mut evidence = vec![Evidence::current(match machine {
             Some(machine) => {
                 let detail = machine.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
                 let state = format!("{:?}", machine.state).to_lowercase();
-                format!("the provider lists machine {} as {state}{detail}", machine.id)
+                let is_lost = machine.state == MachineState::Removing && machine.diagnosis.is_some();
+                format!(
+                    "the provider lists machine {} as {}{detail}",
+                    machine.id,
+                    if is_lost { "lost" } else { &state }
+                )
             }
             None => "the provider lists no machine for it".to_owned(),
         })];
         evidence.extend(reply.map(summary).map(Evidence::current));
         evidence.extend(seen.health.iter().map(checked));
+        let faults = super::machine::of_node(node, &status.conditions);
+        evidence.extend(faults.iter().map(|fault| Evidence::current(fault.to_string())));
         evidence.extend(peers.words().map(Evidence::current));
         evidence.extend(peers.reasons.iter().cloned().map(Evidence::current));
         let silent = machine.is_some() && !matches!(reply, Some(Ok(_)));
@@ -116,7 +132,17 @@ impl Engine {
             redactor.clean(line);
             redactor.clean(text);
         }
-        let (cause, remedy) = diagnose(seen, Reports { observation: &observation, replies: &replies });
+        let desired = desired_state.map(|described| recorded_nodes(described, &observation)).unwrap_or_default();
+        let is_cause = |fault: &&&Condition| match seen.phase {
+            Phase::Ready => fault.is_outage() || matches!(reply, Some(Ok(status)) if status.drifted.is_empty()),
+            // A broken disk explains failing steps and checks.
+            _ => fault.is_outage() && fault.kind != ResourceKind::Host,
+        };
+        let (cause, remedy) = causes::of_data(seen, &replies)
+            .or_else(|| causes::of_server(cluster, seen, &status.nodes, &desired))
+            .or_else(|| faults.first().filter(is_cause).map(|fault| (fault.cause.clone(), fault.remedy.clone())))
+            .or_else(|| causes::named_by_checks(cluster, seen))
+            .unwrap_or_else(|| diagnose(seen, Reports { observation: &observation, replies: &replies }));
         Ok(Some(Explanation {
             version: EXPLANATION_VERSION,
             cluster: cluster.clone(),
@@ -184,6 +210,7 @@ fn checked(health: &HealthReport) -> Evidence {
     let at = health.at.strftime("%Y-%m-%d %H:%M:%S");
     let (result, checks) = match health.failing.as_slice() {
         [] => ("its health checks passed", String::new()),
+        slow if check_text::are_unknown(slow) => ("a health check was too slow", format!(": {}", slow.join("; "))),
         failing => ("a health check failed", format!(": {}", failing.join("; "))),
     };
     Evidence { at: Some(health.at), text: format!("{result}{checks}"), line: format!("{result} at {at}{checks}") }
@@ -255,12 +282,14 @@ fn likely_cause_and_remedy(node: &str, known: &Known<'_>) -> (String, String) {
             None => (because("no machine was created for it yet"), "fix the problem, then run `muster up`".to_owned()),
         };
     };
-    if let Some(diagnosis) = &machine.diagnosis {
-        return found(&diagnosis.cause, diagnosis.remedy.clone());
+    let was_stopped = machine.state == MachineState::Stopped && record.phase == Phase::Stopped;
+    if let Some(diagnosis) = machine.diagnosis.as_ref().filter(|_| !was_stopped) {
+        let other = causes::ways_around(&record.cluster, &record.name, machine).map(|ways| format!("; {ways}"));
+        return found(&diagnosis.cause, format!("{}{}", diagnosis.remedy, other.unwrap_or_default()));
     }
     match machine.state {
         MachineState::Running => {}
-        MachineState::Stopped if record.phase == Phase::Stopped => {
+        MachineState::Stopped if was_stopped => {
             return found("it was stopped on request", format!("start it with `muster node start {node}`"));
         }
         MachineState::Failed => {

@@ -1,5 +1,6 @@
 //! Builds reports for users: status, drift, explanations.
 
+pub(crate) mod causes;
 mod conditions;
 pub(crate) mod drift;
 pub(crate) mod explain;
@@ -9,6 +10,7 @@ mod hazards;
 pub(crate) mod last_run;
 pub(crate) mod lockouts;
 mod login_files;
+pub mod machine;
 mod observation;
 pub(crate) mod package_notices;
 pub(crate) mod returning_access;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use muster_api::{
     ConfigPhase, ConfigState, HealthReport, NodeStatus, PeerReport, STATUS_VERSION, StatusDocument, StatusReply,
-    StepOutcome,
+    StepOutcome, check_text,
 };
 use muster_provider::{Machine, MachineState};
 use muster_store::{Drained, IntentAction, NodeRecord};
@@ -15,13 +15,14 @@ use crate::compile::Compiled;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DISPLAY, diagnose, is_starting, remark, should_pass};
+use crate::inspect::held_data::missing_data;
 use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
 use crate::planning::recorded_nodes;
 use crate::redact::Redactor;
-use crate::report::conditions;
 use crate::report::last_run::{LastRun, last_run};
+use crate::report::{causes, conditions, machine};
 use crate::resources::resource::HealthInputs;
 use crate::resources::{self, volumes};
 use crate::{Engine, EngineError, expiry};
@@ -67,7 +68,9 @@ impl Engine {
         let silent = available.silent.keys().cloned().collect();
         let observation = available.partial()?;
         let agents = agents(&self.config, &observation);
+        let asked_at = Timestamp::now();
         let mut replies = ask_agents(&self.config, &agents).await;
+        let answered = asked_at..Timestamp::now();
         if let Some(asked) = asked {
             self.renew_health(asked, &observation, &agents, &mut replies).await;
         }
@@ -76,7 +79,8 @@ impl Engine {
         let redactor = Redactor::new(self.config.redact.clone());
         let nodes = observation.records.values().map(|record| {
             let mut status = recorded(&observation, record, &replies);
-            let is_under_way = !matches!(status.phase, Phase::Ready | Phase::Failed | Phase::Stopped);
+            let is_under_way = !matches!(status.phase, Phase::Ready | Phase::Failed | Phase::Stopped)
+                && !check_text::are_unknown(causes::failing(&status));
             if let Some(reported) = reported.get(&record.name).filter(|_| is_under_way && status.waiting_for.is_empty())
             {
                 status.waiting_for.clone_from(&reported.waiting_for);
@@ -104,6 +108,16 @@ impl Engine {
         let used_at = term.filter(|term| term.idle_ms.is_some()).and_then(|term| expiry::last_use(term, answers));
         let (renewals, now) = (self.config.links.renewals(), Timestamp::now());
         let mut conditions = conditions::of_nodes(&nodes, Reports { observation: &observation, replies: &replies });
+        if nodes.iter().any(|node| matches!(node.phase, Phase::Failed | Phase::Checking)) {
+            let described = asked.map(|asked| asked.desired_state).or(file.map(|file| file as &dyn DesiredState));
+            let desired = described.map(|described| recorded_nodes(described, &observation));
+            causes::add(
+                Reports { observation: &observation, replies: &replies },
+                &mut nodes,
+                &mut conditions,
+                &desired.unwrap_or_default(),
+            );
+        }
 
         let compared = file.filter(|_| reads_firewalls).map(|file| recorded_nodes(file, &observation));
         let inputs = HealthInputs {
@@ -116,15 +130,16 @@ impl Engine {
             file,
             firewalls_of: compared.as_deref().unwrap_or_default(),
         };
-        let volumes = volumes::observe(inputs).into_iter().map(|(volume, _)| volume).collect();
+        let volumes: Vec<_> = volumes::observe(inputs).into_iter().map(|(volume, _)| volume).collect();
         let of_resources = resources::conditions(inputs).await;
+        let of_machines = machine::conditions(inputs, &volumes, &answered);
         conditions.extend(of_resources);
 
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         let held = self.config.store.generation(cluster).await.map_err(EngineError::store("read the generation"))?;
         let newest = crate::inspect::ownership::newest_generation(&replies, observation.machines.values());
         conditions.extend(conditions::of_owner(cluster, held, newest).filter(|_| observation.cluster.is_some()));
-        conditions.extend(conditions::of_reboots(&replies));
+        conditions.extend(of_machines);
         conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
         Ok(StatusDocument {
@@ -164,7 +179,11 @@ impl Engine {
         let desired = recorded_nodes(desired_state, observation);
         let reports = Reports { observation, replies };
         let members = members(&desired, reports, &BTreeSet::new());
-        let asked = desired.iter().map(|node| &node.name).filter(|node| only.is_none_or(|only| only == *node));
+        // The cause of a node's failure may be in the groups that it needs.
+        let needs = desired.iter().find(|node| Some(&node.name) == only).map_or(&[][..], |node| &node.needs);
+        let asked =
+            desired.iter().filter(|node| only.is_none_or(|only| *only == node.name) || needs.contains(&node.group));
+        let asked = asked.map(|node| &node.name);
         let asked: Vec<&NodeName> = asked.filter(|node| should_pass(node, reports)).collect();
         let ground = CheckInputs { desired_state, members: &members, reports, agents };
         let mut failing = diagnose(&self.config, &ground, &asked, FOR_DISPLAY).await;
@@ -219,19 +238,27 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         Some(machine) => match machine.state {
             MachineState::Running => running_view(record, &record.name, replies),
             // No run removes it, and the provider knows why it is lost.
-            MachineState::Removing if record.phase == Phase::Ready && machine.detail.is_some() => {
+            MachineState::Removing
+                if machine.diagnosis.is_some() || record.phase == Phase::Ready && machine.detail.is_some() =>
+            {
                 View { phase: Phase::Failed, ..not_running(machine) }
             }
             _ => not_running(machine),
         },
     };
     let reply = replies.get(&record.name).and_then(|reply| reply.as_ref().ok());
+    let view = match reply.filter(|_| view.phase == Phase::Ready).and_then(missing_data) {
+        Some((cause, _)) => View::new(Phase::Failed, cause),
+        None => view,
+    };
     let failing = reply.and_then(|reply| reply.health.as_ref()).filter(|health| !health.failing.is_empty());
     let (view, since) = match (reply, failing) {
         (Some(reply), Some(health)) if view.phase == Phase::Ready => {
-            let failing = health.failing.join("; ");
+            let failing = causes::of_checks(&health.failing);
             let view = if is_starting(reply) {
                 View { waiting_for: failing, ..View::new(Phase::Checking, "") }
+            } else if check_text::are_unknown(&health.failing) {
+                View::new(Phase::Checking, failing)
             } else {
                 View::new(Phase::Failed, format!("a health check fails: {failing}"))
             };

@@ -36,7 +36,7 @@ use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
-use crate::inspect::held_data::resuming_groups;
+use crate::inspect::held_data::{recreated, resuming_groups};
 use crate::inspect::observe::Observation;
 use crate::inspect::ownership::tagged_generation;
 use crate::inspect::protection::protected_without_record;
@@ -116,6 +116,8 @@ pub(crate) struct Run<'a> {
     pub(crate) login_slots: Semaphore,
     /// The nodes that an operator has drained before the run.
     pub(crate) drained: Vec<&'a NodeName>,
+    /// The nodes that get a machine for one that has disappeared, until they claim their data anew.
+    pub(crate) with_lost_data: parking_lot::Mutex<BTreeSet<NodeName>>,
     /// See `resuming_groups`.
     pub(crate) resuming: BTreeSet<GroupName>,
     /// Held while a node runs commands that only one node of the cluster may run.
@@ -170,6 +172,7 @@ impl<'a> Run<'a> {
             turns: SharedTurns::new(rules),
             login_slots: Semaphore::new(EARLY_LOGINS_MAX),
             resuming,
+            with_lost_data: plan.map(|plan| recreated(observation, plan)).unwrap_or_default().into(),
             drained: drained.map(|record| &record.name).collect(),
             once: tokio::sync::Mutex::default(),
             together,

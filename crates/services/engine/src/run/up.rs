@@ -173,7 +173,8 @@ impl Engine {
         let follow_up = RoundOrders { round: Round::FollowUp, ..orders };
         if let Some(undone) = added.after(&parts).filter(|_| !parts.interrupted) {
             undone.emit(context.emitter).await;
-            let policy = Policy { excluded: self.config.policy.excluded.clone(), ..undone.policy() };
+            let Policy { excluded, away, .. } = self.config.policy.clone();
+            let policy = Policy { excluded, away, ..undone.policy() };
             let options = PlanOptions { undone: Some(&undone), ..PlanOptions::new(policy, &requested) };
             let rest = self.prepare_by(desired_state, options).await?;
             if !undone.covers(&rest.plan, &approved) {

@@ -7,12 +7,11 @@ use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_engine::AgentLinks as _;
 use muster_engine::certificates::{Need, Observed};
-use muster_pki::named::{Authorities, NamedCa};
+use muster_pki::named::NamedCa;
 use muster_stdx::chain;
 use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp};
 
 use super::renewal::AT_ONCE;
-use crate::context::Context;
 use crate::open::Opened;
 
 /// The end of a CA is announced this long before, or after two thirds of a short life.
@@ -24,13 +23,13 @@ const ROTATION_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 const REMEDY: &str = "run `muster up`; `muster serve` keeps certificates current by itself";
 
 /// The conditions are named `NAME@NODE`, and `authority-NAME`.
-pub(super) async fn conditions(status: &StatusDocument, opened: &Opened, context: &Context) -> Vec<Condition> {
-    Box::pin(ask(status, opened, context)).await.unwrap_or_else(|failure| {
+pub(super) async fn conditions(status: &StatusDocument, opened: &Opened) -> Vec<Condition> {
+    Box::pin(ask(status, opened)).await.unwrap_or_else(|failure| {
         vec![Condition::new(ResourceKind::Certificate, "*", HealthState::Unknown, failure.message())]
     })
 }
 
-async fn ask(status: &StatusDocument, opened: &Opened, context: &Context) -> Result<Vec<Condition>, Failure> {
+async fn ask(status: &StatusDocument, opened: &Opened) -> Result<Vec<Condition>, Failure> {
     let declared = opened.certificates.all()?;
     if declared.is_empty() {
         return Ok(Vec::new());
@@ -62,7 +61,7 @@ async fn ask(status: &StatusDocument, opened: &Opened, context: &Context) -> Res
     let mut conditions: Vec<Condition> = stream::iter(asking).buffered(AT_ONCE).concat().await;
     let names: BTreeSet<&String> = declared.values().flat_map(|it| &it.definitions).map(|it| &it.ca).collect();
     for name in names {
-        conditions.push(of_ca(&Authorities::new(&context.documents()).open(name)?, now));
+        conditions.push(of_ca(&opened.certificates.ca(name)?, now));
     }
     Ok(conditions)
 }
@@ -137,7 +136,9 @@ mod tests {
     #[test]
     fn the_end_of_a_named_ca_is_announced_a_year_ahead() {
         let days = |days: i64| SignedDuration::from_hours(24 * days);
-        let ca = Authorities::new(&muster_store::Documents::in_memory()).create("lab", &NewCa::default()).unwrap();
+        let ca = muster_pki::named::Authorities::new(&muster_store::Documents::in_memory())
+            .create("lab", &NewCa::default())
+            .unwrap();
         let states = [3650 - 367, 3650 - 365, 3651].map(|after| of_ca(&ca, Timestamp::now() + days(after)).state);
         assert_eq!(states, [HealthState::Healthy, HealthState::Warning, HealthState::Failed]);
     }

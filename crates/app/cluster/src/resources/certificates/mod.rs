@@ -42,7 +42,7 @@ impl Resource for Certificates {
 
     async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
         let HealthInputs { opened, context, .. } = inputs;
-        let of_named_cas = conditions::conditions(status, opened, context).await;
+        let of_named_cas = conditions::conditions(status, opened).await;
         status.conditions.extend(of_named_cas);
 
         let now = Timestamp::now();

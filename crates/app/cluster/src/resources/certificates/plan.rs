@@ -9,7 +9,6 @@ use muster_app::error::Failure;
 use muster_engine::AgentLinks as _;
 use muster_engine::certificates::{Declared, Need, Observed, Occasion};
 use muster_engine::compile::{Compiled, NodeValues, OtherAddresses};
-use muster_pki::named::Authorities;
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, ResourceKind, fold};
@@ -47,7 +46,7 @@ pub(in crate::resources) struct CertificateObservation {
 impl CertificateObservation {
     /// `None` for a cluster without certificates.
     pub(super) async fn new(inputs: &PlanInputs<'_, '_>) -> Result<Option<Self>, Failure> {
-        let PlanInputs { engine, cluster, nodes: plan, context, .. } = *inputs;
+        let PlanInputs { engine, cluster, nodes: plan, .. } = *inputs;
         let ClusterFile { compiled, opened } = cluster;
         let declared = opened.certificates.all()?;
         if declared.is_empty() && !compiled.spec.groups.iter().any(|group| compiled.has_certificates(&group.name)) {
@@ -71,7 +70,9 @@ impl CertificateObservation {
             wanted.insert(action.node.clone(), (record.cloned(), definitions));
         }
         let cas: BTreeSet<&String> = wanted.values().flat_map(|(_, all)| all).map(|it| &it.ca).collect();
-        cas.into_iter().try_for_each(|ca| Authorities::new(&context.documents()).open(ca).map(drop))?;
+        if !compiled.is_sandbox_copy() {
+            cas.into_iter().try_for_each(|ca| opened.certificates.ca(ca).map(drop))?;
+        }
         let observed = observe(opened, wanted.values()).await?;
         Ok(Some(Self { declared, wanted, observed }))
     }

@@ -70,8 +70,7 @@ pub fn problems(updates: &Updates, opened: &Opened) -> Vec<(NodeName, String)> {
 pub async fn clusters_using(ca: &str, context: &Context) -> Result<Vec<ClusterName>, Failure> {
     let mut using = Vec::new();
     for cluster in context.store()?.clusters().await? {
-        let declared = context.certificates(&cluster.name).all()?;
-        if declared.values().flat_map(|declared| &declared.definitions).any(|definition| definition.ca == ca) {
+        if context.certificates(&cluster.name).shared_cas()?.contains(ca) {
             using.push(cluster.name);
         }
     }

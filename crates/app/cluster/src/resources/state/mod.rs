@@ -39,12 +39,16 @@ impl Resource for State {
         let compiled = &cluster.compiled;
         let mut changes = Vec::new();
         if inputs.applies_edits() {
-            let excluded: Vec<_> = inputs.engine.policy().excluded.iter().flatten().cloned().collect();
+            let excluded: Vec<_> = inputs.engine.policy().all_excluded().into_iter().cloned().collect();
             changes = edits::changes(applied, cluster, nodes, !excluded.is_empty());
             if !excluded.is_empty() {
                 context
                     .reporter
                     .notice(&format!("Excluded, apart from revocations: {}.", muster_types::fold(&excluded)));
+            }
+            let away = muster_types::fold(&Vec::from_iter(inputs.engine.policy().away.clone()));
+            if !away.is_empty() {
+                context.reporter.notice(&format!("Away until the agent returns, or until `muster node back`: {away}."));
             }
             changes.extend(changed_secrets.iter().map(|name| edits::of_secret(name)));
         }
@@ -61,6 +65,7 @@ impl Resource for State {
         if backlog::exists(&pki)? {
             backlog::add_conditions(&backlog::read(&pki, &inputs.opened.nodes().await?)?, status);
         }
+        crate::hosts::away::add_conditions(inputs.opened, status).await?;
         let versions = History::read(inputs.cluster, inputs.context)?.index;
         if !versions.is_uniform() {
             status.conditions.extend(condition(&versions, &inputs.opened.nodes().await?));

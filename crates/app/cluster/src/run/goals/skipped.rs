@@ -47,7 +47,7 @@ async fn revoke_on(
     missed: &mut Missed,
     context: &Context,
 ) -> Result<(), Failure> {
-    let Some(status) = engine.agent_status(record).await else { return Ok(()) };
+    let Some(status) = engine.status_for(record, missed).await else { return Ok(()) };
     if !missed.needs_revocation(&status) {
         missed.is_revoked = missed.is_confirmed_by(&status);
         return Ok(());

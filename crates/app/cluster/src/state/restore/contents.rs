@@ -98,11 +98,10 @@ impl Backup {
     pub(super) async fn contents(&self, chosen: &[ClusterRecord]) -> Result<BackupContents, Failure> {
         let (documents, mut clusters) = (self.documents()?, Vec::new());
         for ClusterRecord { name, .. } in chosen {
-            let declared = NodeCertificates::new(&documents, name).all()?.into_values();
             clusters.push(SavedCluster {
                 name: name.clone(),
                 nodes: self.store.nodes(name).await?.into_iter().map(|node| node.name).collect(),
-                authorities: declared.flat_map(|node| node.definitions).map(|definition| definition.ca).collect(),
+                authorities: NodeCertificates::new(&documents, name).shared_cas()?,
             });
         }
 

@@ -127,7 +127,7 @@ impl VersionPlan {
 
             target.add_to(index, VersionResult::Unfinished);
             if let Some(latest) = index.versions.last_mut() {
-                latest.is_limited |= engine.policy().excluded.iter().flatten().next().is_some();
+                latest.is_limited |= !engine.policy().all_excluded().is_empty();
                 let marked = prepared.plan().changes().iter().filter(|change| change.irreversible);
                 latest.irreversible.extend(marked.filter_map(|it| Some((it.node.clone()?, it.reason.clone()))));
             }

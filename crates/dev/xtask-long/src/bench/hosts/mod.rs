@@ -1,5 +1,6 @@
 //! Measures existing hosts: a command on all of them, compared with other parallel shells, and the time of `up`.
 
+pub(super) mod conditions;
 pub(super) mod configure;
 
 use std::fmt::Write as _;

@@ -205,6 +205,10 @@ impl List {
         self.origins.held
     }
 
+    pub(in crate::apply) fn into_origins(self) -> Origins {
+        self.origins
+    }
+
     /// Whether the plan has named this item, or could not: older owners do not, and a revert has no plan.
     pub(in crate::apply) fn is_approved(&self, item: &Item) -> bool {
         self.origins.approved.contains(&item.to_string())

@@ -176,7 +176,8 @@ impl StepError {
                 "correct the name; a file for a user created by the document needs `defer: true`"
             }
             Self::Write { source, .. } if source.kind() == io::ErrorKind::ReadOnlyFilesystem => {
-                "this part of the node is read-only, like all of /usr on the image `host`: write to /etc, /opt, /var, /home or /srv"
+                "this part of the node is read-only, like all of /usr on the image `host`: write to /etc, /opt, /var, /home or /srv; \
+                 if a disk has become read-only, `muster status` names it"
             }
             Self::Lookup { .. } => "check that the node reaches its directory: `getent passwd NAME`",
             Self::Directory { .. } => "change it in the directory, or remove it from the file",

@@ -4,6 +4,8 @@ mod account_files;
 mod accounts;
 mod blocks;
 mod context;
+pub(super) mod data;
+mod declared;
 mod directory;
 mod error;
 mod files;
@@ -24,6 +26,7 @@ mod tests;
 use muster_cloudinit::{Item, Step, StepKind};
 
 pub(super) use context::{Applied, Context, Machine};
+pub(crate) use declared::Declared;
 pub(super) use directory::look_up_accounts;
 pub(super) use error::StepError;
 pub(super) use files::digest_of;

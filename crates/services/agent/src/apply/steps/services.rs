@@ -79,7 +79,11 @@ pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) 
 
 /// Whether a document has started this service on an existing host.
 pub(in crate::apply) fn was_started_by_document(path: &Path, service: &str) -> bool {
-    Kept::read(path, "").own.contains(service)
+    started_by_documents(path).contains(service)
+}
+
+pub(super) fn started_by_documents(path: &Path) -> BTreeSet<String> {
+    Kept::read(path, "").own
 }
 
 /// Whether systemd is still booting the node; services that are not running may start soon.

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use muster_api::RecipeRules;
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
-use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, StepForm, StepKind};
+use muster_recipe::{
+    ClusterNames, DataSpec, Function, HookKind, HookSpec, Recipe, Role, RoleFault, StepForm, StepKind,
+};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use self::pieces::{Piece, of_step, when};
@@ -55,6 +57,8 @@ pub(super) struct FromRecipes {
     pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
     pub(super) certificates: Vec<(usize, Tree)>,
+    /// The observed places of lasting data, each with the `key` of its entry.
+    pub(super) data: Vec<(usize, Tree)>,
     /// `without_login`, `closes` and `starts`, each as a mapping with that key.
     pub(super) declarations: Vec<Piece>,
     pub(super) for_owner: RecipeSettings,
@@ -217,13 +221,28 @@ impl FromRecipes {
             let key = format!("{}/{name}", function.recipe.name);
             let files = part.files.iter().filter(|file| file.when.is_none()).map(|file| file.path.value.clone());
             let files = files.filter(|path| !muster_doc::read::is_template(path)).collect();
-            let declared = DeclaredData { key, kind: data.kind, files };
-            if !self.for_owner.data.contains(&declared) {
-                self.for_owner.data.push(declared);
-                let hook = HookSpec { on: None, each: false, command: data.script.clone(), timeout: FIND_TIMEOUT };
-                self.hooks.push((at, HookKind::FindData, hook));
-            }
+            self.declare(at, DeclaredData { key, kind: data.kind, files }, data);
         }
+    }
+
+    /// `roles`: the settings of `all`, and the group's own.
+    pub(super) fn add_data_of_group(&mut self, roles: &[Role]) {
+        for (name, data) in roles.iter().flat_map(|role| &role.data) {
+            let key = format!("{}/{name}", DeclaredData::GROUP);
+            self.declare(0, DeclaredData { key, kind: data.kind, files: Vec::new() }, data);
+            self.keep = true;
+        }
+    }
+
+    fn declare(&mut self, at: usize, declared: DeclaredData, data: &DataSpec) {
+        if self.for_owner.data.contains(&declared) {
+            return;
+        }
+        let key = Tree::text(declared.key.as_str(), data.script.span);
+        self.data.extend(data.observed.clone().map(|tree| (at, pieces::with_key(tree, "key", Some(key)))));
+        self.for_owner.data.push(declared);
+        let hook = HookSpec { on: None, each: false, command: data.script.clone(), timeout: FIND_TIMEOUT };
+        self.hooks.push((at, HookKind::FindData, hook));
     }
 }
 

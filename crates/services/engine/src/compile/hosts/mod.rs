@@ -1,6 +1,7 @@
 //! Assigns existing machines to nodes; the others are spares.
 
 pub(super) mod listed_machines;
+pub(super) mod sandbox_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +40,11 @@ impl Compiled {
         self.keep_hosts(&hosts);
     }
 
-    /// All existing machines, in the order of the file.
+    /// All existing machines, in the order of the file. A sandbox copy has none.
     pub fn hosts(&self) -> Vec<ListedHost> {
+        if self.is_sandbox_copy() {
+            return Vec::new();
+        }
         let mut hosts = Vec::new();
         for spec in &self.spec.groups {
             let Some(group) = self.groups.get(&spec.name) else { continue };

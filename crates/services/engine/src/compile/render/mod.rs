@@ -2,6 +2,7 @@
 
 pub(super) mod addresses;
 mod certificates;
+mod data;
 pub(crate) mod dry;
 pub(crate) mod earlier_rules;
 pub(crate) mod early;
@@ -71,8 +72,11 @@ impl Compiled {
         if !missing.is_empty() {
             return Err(RenderFault::Waiting(missing));
         }
-        let result = result.map(|rendered| Rendered { left_out, follows, ..rendered });
-        result.map_err(|found| RenderFault::Bad(self.without_secrets(found)))
+        let mut rendered = result.map_err(|found| RenderFault::Bad(self.without_secrets(found)))?;
+        if let Some(excused) = self.excused.get(node) {
+            rendered.checks.retain(|check| !excused.contains(&check.kind));
+        }
+        Ok(Rendered { left_out, follows, ..rendered })
     }
 
     /// Derived from the name, unless an id was given.
@@ -135,16 +139,19 @@ impl Compiled {
         let agent = node.steps_version();
         let mut unit_checks = vec![Vec::new(); group.recipes.len()];
         let mut user_lists = Vec::new();
+        let mut units = data::Units::started(&origins);
         let render = |part: &Part| {
             let trees = self.render_part(part, &scopes[part.recipe])?;
             for tree in &trees {
                 origins::add_part(&mut origins, group, part, tree);
+                units.add_part(group, part, tree);
                 user_lists.extend(tree.get("users").cloned());
                 unit_checks[part.recipe].extend(steps::step_of(tree).and_then(|step| steps::check_of(&step, agent)));
             }
             Ok(trees)
         };
         let mut config = self.config(name, group, agent.min(newest), render, &mut out);
+        origins.data = self.lasting_data(group, index, scope, &units, &mut out);
         origins.joined_users = users::join(&mut config, &user_lists);
         origins.commands = origins::commands(&config, &self.sources);
         origins.edits_in_place = group.host(index).is_some() && agent > StepsVersion::with_scripts();
@@ -226,6 +233,9 @@ impl Compiled {
             merged = merge::merge(merged, part.tree, out);
         }
         reloads::forget(&mut merged, &group.left_out(index));
+        if self.is_sandbox_copy() {
+            super::hosts::sandbox_copy::replace_mounts(&mut merged);
+        }
         if let Node::Map(entries) = &mut merged.node {
             let is_named = entries.iter().any(|(key, _)| key.text == "hostname" || key.text == "fqdn");
             let is_existing = group.host(index).is_some();
@@ -267,7 +277,8 @@ impl Compiled {
                 }
             },
         };
-        let outside = health.outside.clone().map(ExternalChecks::from);
+        // Their URLs may be those of the real hosts.
+        let outside = health.outside.clone().filter(|_| !self.is_sandbox_copy()).map(ExternalChecks::from);
         (checks(health, units), outside)
     }
 }

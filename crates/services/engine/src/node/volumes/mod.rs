@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "these are steps of an approved run")]
 
 pub(crate) mod driver;
+pub(crate) mod presence;
 
 use async_trait::async_trait;
 use muster_stdx::chain;

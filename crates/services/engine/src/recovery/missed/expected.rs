@@ -12,6 +12,7 @@ use super::{Backlog, Missed};
 use crate::compile::Compiled;
 use crate::report::file_changes::Comparison;
 use crate::report::lockouts::may_lock_out;
+use crate::run::rollout::plan::settings;
 use crate::{Engine, Exit, Outcome, Prepared, sources_hash};
 
 /// What each existing node would miss if a run did not reach it.
@@ -51,7 +52,11 @@ impl Expected {
         let mut expected = Self::default();
         for action in prepared.actions().iter().filter(|action| !action.extra) {
             let before = earlier.remove(&action.node);
-            if engine.policy().excludes(&action.node) {
+            let policy = engine.policy();
+            // A node that is away catches up like one that does not answer.
+            let is_away = policy.away.contains(&action.node) && policy.only.is_none();
+            let is_changed = matches!(action.verb, Verb::Configure | Verb::Start | Verb::Replace) && !action.follows;
+            if policy.is_limited(&action.node) {
                 let was_excluded = before.as_ref().is_some_and(|before| before.is_excluded);
                 let Some((missed, _)) = inputs.entry(action, before) else { continue };
                 expected.newly_excluded.extend((!was_excluded).then(|| action.node.clone()));
@@ -59,11 +64,11 @@ impl Expected {
                     action.node.clone(),
                     Missed { is_excluded: true, has_ended: true, approval: None, ..missed },
                 );
-            } else if !engine.selects(&action.node) || action.verb == Verb::Remove {
+            } else if !(is_away || engine.selects(&action.node)) || action.verb == Verb::Remove {
                 let Some(mut missed) = before else { continue };
                 missed.approval.take_if(|approval| approval.file != inputs.file);
                 expected.others.insert(action.node.clone(), missed);
-            } else if matches!(action.verb, Verb::Configure | Verb::Start | Verb::Replace) && !action.follows {
+            } else if is_changed || is_away {
                 let Some((missed, approval)) = inputs.entry(action, before) else { continue };
                 expected.changed.insert(action.node.clone(), missed);
                 if action.verb != Verb::Replace {
@@ -182,6 +187,7 @@ impl Inputs<'_> {
             was_silent: status.is_none(),
             has_ended: false,
             is_restored: false,
+            has_rollout: prepared.reverts_on_failure() || settings(compiled, &node.group).is_on,
             is_reverted: false,
             is_excluded,
             obstacle: None,

@@ -50,6 +50,9 @@ pub struct Missed {
     /// False while the run is in progress, and after it was killed.
     pub has_ended: bool,
     is_restored: bool,
+    /// That document was rolled out, so it replaces ended access whatever the result of its run.
+    #[serde(default)]
+    has_rollout: bool,
     /// The rollout of that document has stopped, so only its revocations are due.
     #[serde(default)]
     pub is_reverted: bool,

@@ -17,6 +17,17 @@ impl Engine {
         tokio::time::timeout(self.config.limits.ask, link.status()).await.ok()?.ok()
     }
 
+    /// The same with the node's drift while revocations are due, since only that shows what a revert has left.
+    pub async fn status_for(&self, record: &NodeRecord, missed: &Missed) -> Option<StatusReply> {
+        let status = self.agent_status(record).await?;
+        if missed.losing.is_none() || missed.is_revoked && missed.is_confirmed_by(&status) {
+            return Some(status);
+        }
+        let link = self.config.links.node(&record.name, *record.addresses.first()?);
+        let examined = tokio::time::timeout(self.config.limits.list, link.look()).await;
+        Some(examined.ok().and_then(Result::ok).unwrap_or(status))
+    }
+
     /// Logs in to the node's host, if it has one.
     pub async fn owner_login(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
         login_to(&self.config, record, entry_of(record, file).as_ref()).await
@@ -31,12 +42,14 @@ impl Engine {
     ) -> Result<Vec<String>, EngineError> {
         let generation = self.hold(&record.cluster).await?.check()?;
         let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
+        let drifted = self.status_for(record, missed).await.map(|status| status.drifted).unwrap_or_default();
         let problems = send(&self.config, record, &request).await;
         let gets_document = missed.approval.as_ref().is_some_and(|approval| approval.is_last);
-        // The steps also give replacements, which a failed run without a rollout must not do.
-        let is_unfinished = !gets_document && (!missed.has_ended || record.trial.is_some());
+        // The steps also give replacements, which a run without a rollout does only if it succeeds.
+        let is_unfinished = !gets_document && (missed.has_rollout || record.trial.is_some());
         let runs_steps = missed.is_reverted || missed.is_excluded || is_unfinished;
-        let Some(&address) = record.addresses.first().filter(|_| runs_steps && needs_steps(record, missed)) else {
+        let Some(&address) = record.addresses.first().filter(|_| runs_steps && needs_steps(record, missed, &drifted))
+        else {
             return Ok(problems);
         };
 
@@ -51,14 +64,16 @@ impl Engine {
 }
 
 /// Whether files of rights have to change, or replacements have to be given.
-fn needs_steps(record: &NodeRecord, missed: &Missed) -> bool {
+fn needs_steps(record: &NodeRecord, missed: &Missed, drifted: &[String]) -> bool {
     let old = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
     let new = parse_document(missed.document.expose()).ok();
     let Some((old, new)) = old.zip(new) else { return false };
-    // After an unfinished run, such files may have entries that the record does not show.
+    // After an unfinished run or a revert, such files may have entries that the record does not show.
     let is_uncertain = record.trial.is_some() || missed.possible.len() > 1;
+    let mut uncertain = old.steps.clone();
+    uncertain.retain(|step| is_uncertain || drifted.iter().any(|id| id == step.id.as_str()));
     Withheld::between(&old.steps, &new.steps, new.prunes).needs_steps()
-        || is_uncertain && Withheld::between(&old.steps, &[], true).needs_steps()
+        || Withheld::between(&uncertain, &[], true).needs_steps()
 }
 
 pub(crate) fn entry_of(record: &NodeRecord, file: Option<&Compiled>) -> Option<Tree> {

@@ -1,13 +1,38 @@
-//! Reports protected data that the file no longer declares. Pure.
+//! Reports whether declared data is present, and protected data that the file no longer declares. Pure.
 
 use std::collections::BTreeMap;
 
+use muster_api::data::DataState;
 use muster_api::{Condition, HealthState};
 use muster_types::ResourceKind;
 
 use crate::compile::Compiled;
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data};
+use crate::resources::resource::HealthInputs;
+
+/// One condition for each entry of `data` that an agent observes.
+pub(super) fn of_places(inputs: HealthInputs<'_>) -> Vec<Condition> {
+    let mut conditions = Vec::new();
+    for (node, reply) in inputs.replies {
+        let Some(report) = reply.as_ref().ok().and_then(muster_api::StatusReply::data) else { continue };
+        for data in report.declared.iter().filter(|data| !data.paths.is_empty()) {
+            let name = format!("{}@{node}", data.key);
+            let Some(problem) = report.problems.iter().find(|problem| problem.key == data.key) else {
+                conditions.push(Condition::new(ResourceKind::Data, name, HealthState::Healthy, "it is present"));
+                continue;
+            };
+            let state = match inputs.state_of(node) {
+                Some(HealthState::Changing) => HealthState::Changing,
+                _ if problem.state == DataState::Unknown => HealthState::Unknown,
+                _ => HealthState::Failed,
+            };
+            conditions
+                .push(Condition::new(ResourceKind::Data, name, state, &problem.cause).with_remedy(&problem.remedy));
+        }
+    }
+    conditions
+}
 
 /// A warning for each machine that is protected although the file does not say so.
 pub(super) fn of_kept_data(file: &Compiled, observation: &Observation) -> Vec<Condition> {

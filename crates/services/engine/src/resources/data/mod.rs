@@ -1,7 +1,8 @@
-//! Plans and observes the data that recipes declare. The steps of its nodes claim it.
+//! Plans and observes the data that recipes and groups declare. The steps of its nodes claim it.
 
 mod conditions;
 pub(super) mod plan;
+mod survivors;
 
 use async_trait::async_trait;
 use muster_api::Condition;
@@ -15,10 +16,12 @@ pub(super) struct Data;
 
 #[async_trait]
 impl Resource for Data {
-    type Seen = Vec<plan::ForeignData>;
+    type Seen = plan::Found;
 
     async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
-        Ok(plan::observe(&inputs.engine.config, inputs.desired_state, inputs.prepared).await)
+        let config = &inputs.engine.config;
+        let survivors = survivors::find(config, inputs.prepared).await?;
+        Ok(plan::Found { foreign: plan::observe(config, inputs.desired_state, inputs.prepared).await, survivors })
     }
 
     fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
@@ -34,7 +37,8 @@ impl Resource for Data {
     }
 
     async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
-        inputs.file.map(|file| conditions::of_kept_data(file, inputs.observation)).unwrap_or_default()
+        let kept = inputs.file.map(|file| conditions::of_kept_data(file, inputs.observation)).unwrap_or_default();
+        [conditions::of_places(inputs), kept].concat()
     }
 }
 

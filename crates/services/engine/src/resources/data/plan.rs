@@ -10,7 +10,7 @@ use muster_types::{DataKind, NodeName, ResourceKind, fold_names};
 
 use crate::compile::{DeclaredData, DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
-use crate::inspect::held_data::{claims_of, is_lost, only_copies, own_claim, replicas};
+use crate::inspect::held_data::{claims_of, has_survived, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data, lifting, protected_without_record};
 use crate::members::vpn::INVITED;
@@ -18,6 +18,23 @@ use crate::planning::extent::Extent;
 use crate::planning::handovers::Handovers;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
+
+pub(in crate::resources) struct Found {
+    pub(super) foreign: Vec<ForeignData>,
+    /// The entries for the data that hosts keep although they are set up anew.
+    pub(super) survivors: Vec<ResourceChange>,
+}
+
+impl Found {
+    /// Whether data of a lost machine, which no working one has, is really gone.
+    fn is_gone(&self, record: &NodeRecord, key: &str) -> bool {
+        match record.data.identity.places.get(key) {
+            Some(places) => !places.is_empty() && !has_survived(&self.survivors, &record.name, key),
+            // What is in its place needs consent anyway.
+            None => !self.foreign.iter().any(|data| data.node == record.name && data.key == key),
+        }
+    }
+}
 
 /// What a node already has in a place that a recipe declares.
 pub(in crate::resources) struct ForeignData {
@@ -66,13 +83,14 @@ fn is_changed(action: &Action) -> bool {
 pub(super) fn plan(
     config: &EngineConfig,
     prepared: &Prepared,
-    foreign: &[ForeignData],
+    found: &Found,
 ) -> Result<Vec<ResourceChange>, EngineError> {
     let Prepared { plan, desired, observation, .. } = prepared;
     let nodes: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let groups: BTreeMap<_, _> = desired.iter().map(|node| (&node.group, node)).collect();
     let mut changes = lifted_protections(config, prepared);
     changes.extend(unrecorded_losses(prepared));
+    changes.extend(found.survivors.iter().cloned());
     for action in plan.actions().iter().filter(|action| is_changed(action)) {
         let Some(of_group) = groups.get(&action.group) else { continue };
         let declared = &of_group.recipes.data;
@@ -82,6 +100,7 @@ pub(super) fn plan(
                 changes.extend(
                     only_copies(record, declared, observation)
                         .into_iter()
+                        .filter(|key| found.is_gone(record, key))
                         .map(|key| lost(ResourceKind::Data, key, &record.name)),
                 );
             }
@@ -89,15 +108,23 @@ pub(super) fn plan(
                 require_running_replica(record, declared, observation)?;
                 changes.extend(protected_only_by_claims(record, of_group));
             }
+            Some(record) if config.policy.accepts_data && config.policy.asks_for(&record.name) => {
+                changes.extend(record.data.identity.places.keys().map(|key| accepted(key, &record.name)));
+            }
             _ => {}
         }
     }
     let handovers = Handovers::of(config, prepared);
-    for data in foreign {
+    for data in found.foreign.iter().filter(|data| !has_survived(&found.survivors, &data.node, &data.key)) {
         let predecessor = handovers.predecessor(&data.node).and_then(|node| observation.records.get(node));
         changes.push(data.entry(predecessor));
     }
     Ok(changes)
+}
+
+fn accepted(key: &str, node: &NodeName) -> ResourceChange {
+    let reason = "what is in its place counts as this data from now on";
+    ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, key, reason).on(node)
 }
 
 /// The planner reads protection from records, which a lost state lacks.
@@ -190,7 +217,7 @@ async fn foreign(
     };
     let hooks = desired_state.hooks(&node.name, HookKind::FindData, &known.members).unwrap_or_default();
     let mut all = Vec::new();
-    for (data, hook) in node.recipes.data.iter().zip(&hooks) {
+    for (data, hook) in node.recipes.data.iter().zip(&hooks).filter(|(data, _)| !data.is_of_group()) {
         let recorded = record.and_then(|record| record.data.places.get(&data.key));
         let (places, is_disposable) = (places(hook), data.kind == DataKind::Disposable);
         let Some(hook) = unclaimed(hook, own_claim(&claims, data).is_some(), recorded) else { continue };

@@ -12,7 +12,7 @@ use crate::report::file_changes::Comparison;
 use crate::{Engine, Prepared};
 
 pub(super) fn with_questions(engine: &Engine, file: &Compiled, mut prepared: Prepared) -> Prepared {
-    let excluded = engine.policy().excluded.iter().flatten();
+    let excluded = engine.policy().all_excluded().into_iter();
     let excluded: Vec<&NodeName> = excluded.filter(|node| prepared.observation.records.contains_key(*node)).collect();
     if excluded.is_empty() {
         return prepared;

@@ -91,7 +91,7 @@ impl Engine {
     }
 }
 
-fn settings(file: &Compiled, group: &GroupName) -> RolloutSpec {
+pub(crate) fn settings(file: &Compiled, group: &GroupName) -> RolloutSpec {
     file.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(file.spec.defaults.rollout))
 }
 

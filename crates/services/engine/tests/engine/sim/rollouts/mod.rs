@@ -48,8 +48,9 @@ fn rollouts_keep_the_laws() {
     // In the first two, a node is off during the revert of a killed rollout, and must still get its revocations.
     // In the third, a node loses its power after a change, which is rare.
     // Then follow: a rollback to a bad version, a trial that begins during a revert, a login in a document that no
-    // record shows, and two revocations of logins that are interrupted.
-    let seeds = seeds(count(35, 5000), &[1301, 4084, 50, 163, 4224, 385, 121, 373]);
+    // record shows, two revocations of logins that are interrupted, two interrupted runs that end logins, and two
+    // logins that a revert has left as replacements.
+    let seeds = seeds(count(35, 5000), &[1301, 4084, 50, 163, 4224, 385, 121, 373, 139, 211, 2629, 4620]);
     let results = play_all(&seeds);
 
     figure("rollouts-seeds", seeds.len());

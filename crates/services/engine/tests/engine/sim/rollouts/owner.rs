@@ -77,7 +77,7 @@ impl Owner {
         let engine = &process.engine;
         for record in records {
             let Some(missed) = self.backlog.get_mut(&record.name).filter(|it| it.losing.is_some()) else { continue };
-            let Some(status) = engine.agent_status(record).await else { continue };
+            let Some(status) = engine.status_for(record, missed).await else { continue };
             missed.is_revoked = if missed.needs_revocation(&status) {
                 let login = engine.owner_login(record, self.current.as_deref()).await;
                 engine.revoke(record, missed, login).await?.is_empty()

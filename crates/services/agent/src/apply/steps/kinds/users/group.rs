@@ -84,7 +84,11 @@ fn group_holds(machine: &Machine, group: &Group) -> Result<bool, StepError> {
 }
 
 /// Creates a missing group, with the node's own tool if available.
-pub(super) async fn ensure_group(name: &str, id: Option<u32>, context: &mut Context<'_>) -> Result<bool, StepError> {
+pub(in crate::apply) async fn ensure_group(
+    name: &str,
+    id: Option<u32>,
+    context: &mut Context<'_>,
+) -> Result<bool, StepError> {
     let machine = context.machine;
     if !is_missing(machine, &Account::Group(name.to_owned())).await? {
         return Ok(false);

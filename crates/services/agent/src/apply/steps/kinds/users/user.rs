@@ -139,17 +139,7 @@ async fn user(user: &User, context: &mut Context<'_>) -> Result<bool, StepError>
     for group in user.groups.iter().chain(&user.primary_group).filter(|_| user.create_groups) {
         changed |= ensure_group(group, user.group_ids.get(group).copied(), context).await?;
     }
-    let was_created = Ledger::on(machine).has_created_user(&user.name);
-    if is_missing(machine, &Account::User(user.name.clone())).await? {
-        let former_uid = if was_created { reclaim_ids(machine, user).await? } else { None };
-        if let Some(&id) = user.group_ids.get(&user.name) {
-            ensure_group(&user.name, Some(id), context).await?;
-        }
-        let free_uid = Ledger::on(machine).id_above_deleted()?.filter(|_| !user.system);
-        add(&User { uid: user.uid.or(former_uid).or(free_uid), ..user.clone() }, context).await?;
-        Ledger::on(machine).record_ids(&user.name)?;
-        changed = true;
-    }
+    changed |= ensure_user(user, context).await?;
     if user.home.is_some() {
         UserHome::of(machine, &user.name)?.record(machine, &user.name)?;
     }
@@ -172,6 +162,23 @@ async fn user(user: &User, context: &mut Context<'_>) -> Result<bool, StepError>
     changed |= place.authorize(machine, &user.ssh_authorized_keys)?;
     place.clear_former(machine, &user.name)?;
     Ok(changed)
+}
+
+/// Creates a missing account, without home and credentials.
+pub(in crate::apply) async fn ensure_user(user: &User, context: &mut Context<'_>) -> Result<bool, StepError> {
+    let machine = context.machine;
+    let was_created = Ledger::on(machine).has_created_user(&user.name);
+    if !is_missing(machine, &Account::User(user.name.clone())).await? {
+        return Ok(false);
+    }
+    let former_uid = if was_created { reclaim_ids(machine, user).await? } else { None };
+    if let Some(&id) = user.group_ids.get(&user.name) {
+        ensure_group(&user.name, Some(id), context).await?;
+    }
+    let free_uid = Ledger::on(machine).id_above_deleted()?.filter(|_| !user.system);
+    add(&User { uid: user.uid.or(former_uid).or(free_uid), ..user.clone() }, context).await?;
+    Ledger::on(machine).record_ids(&user.name)?;
+    Ok(true)
 }
 
 /// Fails if the account cannot get the settings of the step.

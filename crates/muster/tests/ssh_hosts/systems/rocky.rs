@@ -1,0 +1,102 @@
+//! Automatic updates, notices of restarts, and Grafana on hosts with dnf.
+
+use muster_testkit::Imitation;
+
+use super::{BOOLEANS, imitate_selinux, imitation};
+use crate::lab::{Lab, assert_says};
+
+const OWN_SETTINGS: &str = "[commands]
+apply_updates = yes
+random_sleep = 0
+[emitters]
+emit_via = motd
+[base]
+exclude = pinned
+";
+
+/// Starts a host, and runs a script there that has the functions of `rpm.sh`.
+fn rocky(script: &str) -> Lab {
+    let lab = imitation(Imitation::Rocky9, 1, &["curl,prometheus"]);
+    lab.hosts.run("a1", &format!("set -e\n{}\n{script}", include_str!("rpm.sh")));
+    lab
+}
+
+#[test]
+#[ignore = "soak systems"]
+fn the_administrator_s_settings_of_dnf_automatic_keep_their_effect() {
+    let lab = rocky(&format!(
+        "for name in docker fixed pinned plain; do rpm_add $name 1; rpm_add $name 2; done
+         rpm_publish docker fixed pinned
+         printf '{OWN_SETTINGS}' >/etc/dnf/automatic.conf
+         systemctl enable --now dnf-automatic.timer"
+    ));
+    let up = |keys: &str| {
+        lab.describe_used(&format!("hosts: [admin@a1], {keys}"));
+        lab.muster("up --yes").success()
+    };
+    let updated = || {
+        assert_eq!(lab.hosts.run("a1", "cat /etc/dnf/automatic.conf"), OWN_SETTINGS);
+        lab.hosts.run(
+            "a1",
+            "set -e; cd /var/local/rpms/noarch; : >/etc/motd
+             rpm --quiet --upgrade --force docker-1* fixed-1* pinned-1* plain-1*
+             systemctl is-active --quiet dnf-automatic.timer
+             systemctl start dnf-automatic || { journalctl --unit=dnf-automatic; exit 1; }
+             test -s /etc/motd
+             rpm --query docker fixed pinned plain | sed -n 's/-2-1.*//p' | xargs",
+        )
+    };
+
+    assert_says(&up("recipe: baseline, vars: { security_updates: false }"), &["let dnf-automatic install updates"]);
+    assert_eq!(updated(), "docker fixed plain\n");
+    assert_says(&up("recipe: baseline"), &["installs only security updates"]);
+    assert_eq!(updated(), "fixed\n");
+    up("recipe: baseline, vars: { security_updates: false }");
+    assert_eq!(updated(), "docker fixed plain\n");
+    up("recipe: baseline, vars: { manual_updates: [] }");
+    assert_eq!(updated(), "docker fixed\n");
+    lab.muster("down --yes").success();
+    assert_eq!(updated(), "docker fixed plain\n");
+}
+
+#[test]
+#[ignore = "soak systems"]
+fn the_plan_names_a_service_that_dnf_updates_with_a_new_package() {
+    let lab = rocky(
+        "for name in idle store; do rpm_service $name $name 'sleep infinity'; rpm_add $name 1; rpm_add $name 2; done
+         rpm_add tool 1 'Requires: idle >= 2, store >= 2'
+         rpm_publish
+         dnf --assumeyes install idle-1 store-1
+         systemctl start store",
+    );
+    // First without an agent, and then with it.
+    for _ in 0..2 {
+        lab.describe_used("hosts: [admin@a1], packages: [tool]");
+        let plan = lab.muster("plan").success();
+        assert_says(&plan, &["may restart store.service"]);
+        assert!(!plan.to_string().contains("idle.service"), "{plan}");
+        lab.describe_used("hosts: [admin@a1]");
+        lab.muster("up --yes").success();
+    }
+}
+
+/// Debian has no Grafana, so the package has a web server in its place.
+#[test]
+#[ignore = "soak systems"]
+fn grafana_comes_from_dnf_and_may_connect_to_prometheus() {
+    let lab = rocky(
+        "install -D /dev/null /srv/rpm/grafana/usr/share/grafana/api/health
+         rpm_service grafana grafana-server 'python3 -m http.server --directory /usr/share/grafana 3000'
+         for name in grafana prometheus; do rpm_add $name 1; done
+         rpm_publish",
+    );
+    lab.describe_used("hosts: [admin@a1], recipe: [monitoring/server, monitoring/grafana]");
+    lab.muster("up --yes").success();
+    lab.hosts.run("a1", "rpm --query grafana && test ! -e /etc/apt");
+
+    imitate_selinux(&lab, "a1", "/etc/grafana/muster-host.sh");
+    let after = |verb: &str| lab.hosts.run("a1", &format!("systemctl {verb} grafana-server && {BOOLEANS}"));
+    assert_eq!(after("restart"), "grafana_can_tcp_connect_prometheus_port\n");
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a1", BOOLEANS), "");
+}
