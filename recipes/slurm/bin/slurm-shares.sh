@@ -208,10 +208,10 @@ apply() (
     read -r path source _ < "$record"
     used=nfs
     if is_mounted "$run/sftp/${record##*/}"; then used=sftp; fi
-    # A FUSE mount whose program has ended reports that at once.
+    # A stale mount, and a FUSE mount whose program has ended, report that at once.
     if ! echo "$folders" | grep -qxFf "$record" || ! is_mounted "$(target_of "$path")" ||
       { [ "$source" = - ] && { [ $used != "$protocol" ] || has_lost_server "$path"; }; } ||
-      timeout -s KILL 2 stat -f "$(target_of "$path")" 2>&1 | grep -q 'not connected'; then
+      LC_ALL=C timeout -s KILL 2 stat -f "$(target_of "$path")" 2>&1 | grep -qE 'not connected|Stale file handle'; then
       detach "$path"
     fi
   done

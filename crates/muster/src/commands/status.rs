@@ -13,7 +13,7 @@ use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
 use muster_operations::inspect::status::{ClusterStatus, status};
 use muster_operations::upgrade;
-use muster_types::{KeptItem, Phase, ResourceKind, fold};
+use muster_types::{KeptItem, Phase, ResourceKind, fold, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -28,6 +28,8 @@ pub(crate) struct Args {
     /// The cluster
     cluster: Option<String>,
 }
+
+const REMEDIES_SHOWN_MAX: usize = 5;
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(1)),
@@ -62,6 +64,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         ]
     });
     context.printer.line(&table(&context.printer, &["NODE", "PHASE", "ADDRESS", "SINCE", "WHY"], rows));
+    show_remedies(&document, &context.printer);
     show_resources(&document, &context.printer);
     let (ends_at, idle_ms) = (document.ends_at, document.idle_ms);
     if ends_at.is_some() || idle_ms.is_some() {
@@ -82,15 +85,39 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     Ok(status)
 }
 
+/// Shows the first remedies for nodes that are not ready, each once.
+fn show_remedies(document: &StatusDocument, printer: &Printer) {
+    let mut remedies: Vec<(&str, Vec<&str>)> = Vec::new();
+    for condition in &document.conditions {
+        let is_failing = condition.kind == ResourceKind::Node && condition.is_outage();
+        if !is_failing || condition.remedy.is_empty() || is_ready(document, &condition.name) {
+            continue;
+        }
+        match remedies.iter_mut().find(|(remedy, _)| *remedy == condition.remedy) {
+            Some((_, nodes)) => nodes.push(&condition.name),
+            None => remedies.push((&condition.remedy, vec![&condition.name])),
+        }
+    }
+    let has_more = remedies.len() > REMEDIES_SHOWN_MAX;
+    for (remedy, nodes) in remedies.into_iter().take(REMEDIES_SHOWN_MAX) {
+        printer.hint(&format!("{}: {remedy}", fold_names(nodes)));
+    }
+    if has_more {
+        printer.hint("`muster explain NODE` has the remedies for the other nodes");
+    }
+}
+
+fn is_ready(document: &StatusDocument, name: &str) -> bool {
+    document.nodes.iter().any(|node| node.name.as_str() == name && node.phase == Phase::Ready)
+}
+
 /// Shows services, volumes and backups, and other resources if they need attention.
 fn show_resources(document: &StatusDocument, printer: &Printer) {
-    let is_ready =
-        |name: &str| document.nodes.iter().any(|node| node.name.as_str() == name && node.phase == Phase::Ready);
     let mut shown = document.conditions.clone();
     shown.retain(|condition| match condition.kind {
         ResourceKind::Service | ResourceKind::Volume | ResourceKind::Backup | ResourceKind::File => true,
         // The table of nodes has the reasons of all others.
-        ResourceKind::Node => condition.needs_attention() && is_ready(&condition.name),
+        ResourceKind::Node => condition.needs_attention() && is_ready(document, &condition.name),
         // Inactive ones are silenced.
         ResourceKind::Disk | ResourceKind::Host => condition.state != HealthState::Healthy,
         _ => condition.needs_attention(),

@@ -15,6 +15,9 @@ pub const LISTED_AS_TAG: &str = "muster.listed-as";
 /// Added by `Provider::list` to a host that does not answer at all.
 pub const UNREACHABLE_TAG: &str = "muster.unreachable";
 
+/// Added by `Provider::list` to a host whose agent cannot be used, if a log-in has shown that it is still the node's.
+pub const IDENTIFIED_TAG: &str = "muster.identified";
+
 /// The address and port in the settings of a host.
 pub fn listed_as(settings: &Tree) -> Option<String> {
     let text = |key| settings.get("host")?.get(key)?.as_str();

@@ -39,8 +39,8 @@ pub use disks::{Disk, Disks};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{
-    ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, LISTED_AS_TAG, LoginAccount,
-    PasswordKind, Recognised, Remains, UNREACHABLE_TAG, listed_as,
+    ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, IDENTIFIED_TAG, LISTED_AS_TAG,
+    LoginAccount, PasswordKind, Recognised, Remains, UNREACHABLE_TAG, listed_as,
 };
 pub use image_builder::{
     BuildProgress, BuiltImage, ImageBuilder, ImageContent, ImageContext, ImageId, ImageRequest, SetupScript,

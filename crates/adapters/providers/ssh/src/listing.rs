@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use muster_provider::{Diagnosis, Machine, MachineState, UNREACHABLE_TAG};
+use muster_provider::{Diagnosis, IDENTIFIED_TAG, Machine, MachineState, UNREACHABLE_TAG};
 use muster_ssh::{Problem, SshError};
 use muster_types::is_announceable;
 use tokio::time::{Instant, timeout_at};
@@ -81,7 +81,6 @@ impl SshProvider {
             let detail = format!("{} has taken the cluster over", claim.owner);
             return Ok(Some(diagnosed(record, detail, "work with the state of that owner")));
         }
-        let stopped = |detail| diagnosed(record, detail, RUN_UP);
         if let Some(detail) = claim.as_ref().and_then(|claim| self.other_node_at_address(record, claim)) {
             return Ok(Some(diagnosed(record, detail, CORRECT_ADDRESS)));
         }
@@ -100,6 +99,11 @@ impl SshProvider {
         if record.address == Some(new) && network != record.network && self.abandons.load(Ordering::Relaxed) {
             self.records.write(&Record { network, ..record.clone() }).ok();
         }
+        let stopped = |detail| {
+            let mut machine = diagnosed(record, detail, RUN_UP);
+            machine.tags.insert(IDENTIFIED_TAG.to_owned(), String::new());
+            machine
+        };
         Ok(Some(match (record.address, record.login_address) {
             (Some(old), _) if old != new => stopped(format!("{host} has a new address, {new} instead of {old}")),
             (_, Some(login)) if is_announceable(login) && !found.has(login) => {

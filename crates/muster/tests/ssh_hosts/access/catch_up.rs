@@ -101,7 +101,7 @@ fn a_killed_run_without_a_rollout_gives_no_replacements() {
 
     lab.bring_online("a1");
     start_agent(&lab);
-    serve_until(&lab, |status| !status.contains("has not ended there") && status.contains("access of bob has ended"));
+    serve_until(&lab, |status| status.contains("access of bob has ended"));
     lab.hosts.run("a1", "! grep -e BOB -e NEW ~bob/.ssh/authorized_keys");
 }
 

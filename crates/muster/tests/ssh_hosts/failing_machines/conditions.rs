@@ -1,6 +1,7 @@
 //! The conditions of machines: disks, mounts, units, RAID and SMART, and their silences.
 
 use muster_testkit::wait_for;
+use muster_types::shell::{Dialect, split};
 use serde_json::Value;
 
 use crate::lab::{Lab, PATIENCE, assert_says};
@@ -47,7 +48,8 @@ fn expect_none(lab: &Lab) {
 /// Runs the commands of the remedy, and returns their output.
 fn follow(lab: &Lab, condition: &Value) -> String {
     let commands = condition["remedy"].as_str().unwrap().split('`').skip(1).step_by(2);
-    commands.map(|command| lab.muster(command.strip_prefix("muster ").unwrap()).success().stdout).collect()
+    let words = commands.map(|command| split(command.strip_prefix("muster ").unwrap(), Dialect::Docker).unwrap());
+    words.map(|words| lab.sandbox.muster(&words).success().stdout).collect()
 }
 
 #[test]
@@ -163,7 +165,8 @@ fn a_hung_mount_hangs_no_agent_and_a_controller_only_reports_faults() {
     );
     let identity = format!("cat /proc/sys/kernel/random/boot_id; echo {AGENT}");
     let before = on_host(&lab, &identity);
-    let shows = |text: &str| wait_for(text, PATIENCE, || lab.muster("status").stdout.contains(text).then_some(()));
+    let shows =
+        |text: &str| wait_for(text, PATIENCE, || lab.muster("status --json").stdout.contains(text).then_some(()));
     shows("/mnt/share (store:/share) hangs");
     let threads = || on_host(&lab, &format!("cat /proc/{AGENT}/task/*/comm | grep -c probe"));
     let threads_before = threads();
@@ -203,4 +206,5 @@ fn a_hung_mount_hangs_no_agent_and_a_controller_only_reports_faults() {
 
     lab.hosts.host("a1").cut_power();
     shows("when its node last answered: the file system /mnt/share");
+    lab.hosts.host("a1").power_on();
 }

@@ -30,7 +30,8 @@ fn assert_returns(lab: &Lab, script: &str) {
 
 /// Overrides a built-in recipe by one that lacks its drop-in for crashes.
 fn write_without_restarts(lab: &Lab, recipe: &str) {
-    for entry in fs_err::read_dir(Path::new(RECIPES).join(recipe)).unwrap().flatten() {
+    let entries = fs_err::read_dir(Path::new(RECIPES).join(recipe)).unwrap().flatten();
+    for entry in entries.filter(|entry| entry.file_name() != "restart.conf") {
         let text = fs_err::read_to_string(entry.path()).unwrap();
         let text: String = text.split_inclusive('\n').filter(|line| !line.contains("muster-restart.conf")).collect();
         lab.sandbox.write(&format!("recipes/{recipe}/{}", entry.file_name().display()), &text);
@@ -50,7 +51,7 @@ fn killed_daemons_return_and_the_upgrade_to_that_restarts_none() {
     }
     lab.describe_used(
         "hosts: [a1], recipe: [baseline, nfs/server, registry/server, proxy/server], \
-         vars: { ca: lab, routes: [{ host: www.lab.test, group: web, port: 8080 }] }",
+         vars: { ca: lab, routes: [{ host: www.lab.test, group: web, port: 8080, direct: true }] }",
     );
     lab.muster("up --yes").success();
     let before = processes();
@@ -88,6 +89,7 @@ fn the_database_of_galaxy_returns_after_a_crash_but_not_after_a_stop() {
 fn a_killed_copy_of_gluster_returns() {
     let lab = imitation(Imitation::Ubuntu2404, 1, &[SERVERS]);
     lab.hosts.run("a1", "mkdir /data/gluster /srv/gluster && mount --bind /data/gluster /srv/gluster");
+    lab.hosts.run("a1", "echo 10.91.0.11 web-1 >>/etc/hosts");
     lab.describe_used("hosts: [a1], recipe: gluster/server, vars: { mount_point: /shared }");
     lab.muster("up --yes").success();
     lab.hosts.run("a1", "echo kept >/shared/file");
@@ -138,5 +140,6 @@ fn the_last_node_of_galera_goes_on_only_by_its_remedy() {
         let write =
             || lab.hosts.host("a1").console("mariadb app -Nse 'INSERT INTO kept SET id = 2; SELECT * FROM kept'");
         wait_for("the database", PATIENCE, || (write().stdout == "1\n2\n").then_some(()));
+        lab.hosts.host("a2").power_on();
     }
 }

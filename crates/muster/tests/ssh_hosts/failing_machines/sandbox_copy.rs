@@ -69,6 +69,7 @@ fn a_copy_has_the_nodes_of_the_file_and_nothing_real() {
     assert_eq!(on("web-1", "cat /data/kept /etc/place"), "new eth0");
     muster("-c copy status").success();
 
+    sandbox.write("cluster.yaml", &FILE.replace("vpn: { hub: web }", ""));
     assert_says(&muster("up --yes --name copy --provider file").exits(64), &["cannot become a real cluster"]);
     muster("down copy --yes").success();
     assert!(sandbox.documents().cluster(&"copy".parse().unwrap()).is_empty().unwrap());

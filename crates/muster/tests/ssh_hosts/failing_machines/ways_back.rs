@@ -48,7 +48,9 @@ const GALERA: Site = Site {
     on_data_disk: "/var/lib/mysql",
     write: r#"mariadb app -e "CREATE TABLE $item (id INT PRIMARY KEY); INSERT INTO $item VALUES (7)""#,
     read: r#"export MYSQL_PWD=$(sed -n "s/^ALTER.* BY '\(.*\)';/\1/p" /etc/mysql/database.sql)
-             mariadb -h db-1 -u app app -Nse "SELECT id FROM $item" | grep -x 7"#,
+             for server in 10.91.0.11 10.91.0.41; do
+                 mariadb --connect-timeout 1 -h $server -u app app -Nse "SELECT id FROM $item"
+             done | grep -x 7"#,
 };
 
 const SLURM: Site = Site {
@@ -241,7 +243,7 @@ fn galera() {
 #[ignore = "soak failures"]
 fn slurm() {
     let mut trial = Trial::new(SLURM);
-    let drain = "scontrol update nodename=compute-1 state=drain reason='Kill task failed'";
+    let drain = "scontrol update nodename=a2 state=drain reason='Kill task failed'";
     trial.lab.hosts.host(SERVER).console(drain).success();
     trial.expect_cause("compute-1", "Kill task failed");
     let followed = trial.follow_remedies("a drain by Slurm");

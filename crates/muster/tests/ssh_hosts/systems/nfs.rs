@@ -40,9 +40,8 @@ fn restarts_keep_sessions_renew_stale_mounts_and_set_booleans() {
         mount.trim()
     );
     lab.replace_program("a2", "stat", &stale);
-    assert_says(&lab.muster("status"), &["Stale file handle"]);
-    lab.muster("up --yes").success();
-    assert_ne!(client(MOUNT_PROCESS), mount);
+    wait_for("a new mount", PATIENCE, || (![mount.as_str(), ""].contains(&&*client(MOUNT_PROCESS))).then_some(()));
+    lab.muster("status").success();
     assert_eq!(client("cat /home/shared/file"), "kept\n");
 
     for (host, unit, boolean) in

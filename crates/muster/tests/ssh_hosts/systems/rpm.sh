@@ -20,6 +20,8 @@ rpm_service() {
 
 # rpm_publish [NAME...]: version 2 of these packages is a security update.
 rpm_publish() {
+    # An overlay cannot rename the folder of the image.
+    rm -rf /var/local/rpms/repodata
     createrepo_c --quiet /var/local/rpms
     {
         echo '<updates><update type="security"><id>TEST-1</id><pkglist><collection>'

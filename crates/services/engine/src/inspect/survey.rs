@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use muster_plan::Policy;
+use muster_provider::IDENTIFIED_TAG;
 use muster_recipe::System;
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
@@ -83,12 +84,12 @@ impl Surveyor<'_> {
             host_facts::script()
         );
         let has_agent = record.is_some() && self.reports.replies.get(name).is_some_and(Result::is_ok);
+        let needs_login = !is_configured || machine.is_some_and(|machine| machine.tags.contains_key(IDENTIFIED_TAG));
         let answer = async {
             if has_agent {
                 return Some(output(&**self.agents.get(name)?, &script).await.ok()?.stdout);
             }
-            let hosts =
-                self.config.providers.existing_hosts().filter(|_| !is_configured && self.policy.asks_for(name))?;
+            let hosts = self.config.providers.existing_hosts().filter(|_| needs_login && self.policy.asks_for(name))?;
             hosts.run(host_of(node)?, &script).await.ok()
         };
         let answer = tokio::time::timeout(TIMEOUT, answer).await.ok().flatten().unwrap_or_default();

@@ -73,10 +73,15 @@ impl Compiled {
             return Err(RenderFault::Waiting(missing));
         }
         let mut rendered = result.map_err(|found| RenderFault::Bad(self.without_secrets(found)))?;
-        if let Some(excused) = self.excused.get(node) {
-            rendered.checks.retain(|check| !excused.contains(&check.kind));
-        }
+        self.leave_out_excused(node, &mut rendered.checks);
         Ok(Rendered { left_out, follows, ..rendered })
+    }
+
+    /// Removes the checks that need a server which is off.
+    pub(crate) fn leave_out_excused(&self, node: &NodeName, checks: &mut Vec<muster_api::Check>) {
+        if let Some(excused) = self.excused.get(node) {
+            checks.retain(|check| !excused.contains(&check.kind));
+        }
     }
 
     /// Derived from the name, unless an id was given.

@@ -299,7 +299,8 @@ impl<'a> Planner<'a> {
                 let Some(new) = self.desired.get(&node.name).filter(|_| !all.contains_key(&node.name)) else {
                     continue;
                 };
-                let Ok(Rendered { checks, outside, .. }) = file.render(&node.name, &self.members) else { continue };
+                let Ok(Rendered { mut checks, outside, .. }) = file.render(&node.name, &self.members) else { continue };
+                self.files.new.leave_out_excused(&node.name, &mut checks);
                 let access_programs = node.recipes.access.iter().map(|access| access.program.clone()).collect();
                 let provider_settings = provider_settings(file, &node);
                 let certificates = self.prepared.observation.records.get(&node.name).and_then(|record| {
