@@ -1,7 +1,11 @@
 #!/bin/bash
 # galera-quorum NODE: prints a remedy and a cause if this node waits for a majority, which `muster up` cannot give it.
 # With `--found` in place of the name, the node becomes a cluster by itself, and all others get its data.
+# With `--warn` after the name, it keeps both in the node's status during a start, since a run checks no node that is starting.
 state=/var/lib/mysql/grastate.dat
+warning=/run/muster/warnings/galera
+cause="it waits for the other members of its Galera cluster"
+remedy="start the other nodes; only if they are lost for good, and this one has the newest data: \`muster exec $1 -- $0 --found\`"
 
 is_cut_off() { mariadb -Nse 'SHOW STATUS LIKE "wsrep_cluster_status"' 2>/dev/null | grep -qi non-primary; }
 
@@ -15,10 +19,16 @@ waits_at_its_start() {
     grep -q '^safe_to_bootstrap: *0' $state && [ -z "$(listening_members)" ]
 }
 
-if [ "$1" != --found ]; then
+if [ "${2-}" = --warn ]; then
+  trap 'rm -f $warning' EXIT
+  mkdir -p "${warning%/*}"
+  while [ "$(systemctl is-active mariadb)" = activating ]; do
+    sleep 2
+    if ((SECONDS > 20)) && waits_at_its_start; then printf '%s\n' "$cause" "$remedy" > $warning; else rm -f $warning; fi
+  done
+elif [ "$1" != --found ]; then
   is_cut_off || waits_at_its_start || exit 0
-  echo "remedy: start the other nodes; only if they are lost for good, and this one has the newest data: \`muster exec $1 -- $0 --found\`"
-  echo "it waits for the other members of its Galera cluster"
+  printf '%s\n' "remedy: $remedy" "$cause"
 elif is_cut_off; then
   mariadb -e "SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'"
 elif waits_at_its_start; then

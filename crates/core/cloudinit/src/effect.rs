@@ -151,6 +151,12 @@ impl Effect {
 }
 
 impl Item {
+    /// The recipe whose `on_remove` it is. That may belong to a role, `RECIPE.ROLE`, or to a feature, `RECIPE+FEATURE`.
+    pub fn removed_recipe(&self) -> Option<&str> {
+        let Self::Reload(id) = self else { return None };
+        id.strip_prefix("on_remove[")?.split(['.', '+', ']']).next()
+    }
+
     /// The file that it is, or is a part of.
     pub fn path(&self) -> Option<&str> {
         match self {

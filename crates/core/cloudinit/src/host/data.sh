@@ -3,15 +3,17 @@
 # which may be empty, and whether the path has to be a folder. Mount points are escaped as in fstab.
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
-# FILE PATH: sets `point`, `source` and `type` from the line of a table of mounts that holds the path.
+# FILE PATH: sets `point`, `source`, `type` and `options` from the line of a table of mounts that holds the path.
 find_mount() {
-    point=/ source='' type=''
+    point=/ source='' type='' options=''
     [ -r "$1" ] || return 0
-    while read -r first second third _ || [ -n "$first" ]; do
+    while read -r first second third fourth _ || [ -n "$first" ]; do
         second=${second%/}
         case $first in '#'*) continue ;; esac
         case $2/ in "$second"/*) ;; *) continue ;; esac
-        if [ ${#second} -ge ${#point} ] && [ "$third" != autofs ]; then point=$second source=$first type=$third; fi
+        if [ ${#second} -ge ${#point} ] && [ "$third" != autofs ]; then
+            point=$second source=$first type=$third options=$fourth
+        fi
     done <"$1"
 }
 
@@ -42,8 +44,37 @@ explain_missing() {
     fi
 }
 
+unescape() { printf %s "$1" | sed 's/\\040/ /g; s/\\134/\\/g'; }
+
+# POINT: sets `bound` to the folder that fstab binds there, and fails if there is none.
+find_bound_folder() {
+    find_mount /etc/fstab "$1"
+    bound=${source%/}
+    case $point:,$options, in "$1":*,bind,* | "$1":*,rbind,*) ;; *) return 1 ;; esac
+}
+
+# POINT UUID: sets `state` if fstab binds a folder there whose own file system is not mounted.
+explain_missing_source() {
+    disk=$(
+        find_bound_folder "$1" || exit 0
+        find_mount /etc/fstab "$bound"
+        listed=$point
+        # The dot triggers an automounter.
+        [ -d "$bound/." ] || :
+        find_mount /proc/self/mounts "$bound"
+        [ ${#point} -ge ${#listed} ] || printf %s "$listed"
+    )
+    if [ -n "$disk" ]; then explain_missing "$disk" "$2"; fi
+}
+
 # PLACE: sets `state`, and describes what is or should be there in `mount`, `source`, `uuid` and `is_folder`.
 examine() {
+    examine_mount "$@"
+    # systemd creates the missing source of a bind mount, which then shows an empty folder of another disk.
+    if [ "$state" != present ] || [ -z "$2" ]; then explain_missing_source "$expected" "$3"; fi
+}
+
+examine_mount() {
     state=present uuid='' is_folder=false
     # The dot triggers an automounter.
     if [ -d "$1/." ]; then is_folder=true; fi
@@ -82,11 +113,31 @@ report() {
 
 # PLACE: mounts its recorded file system if fstab has it.
 mount_recorded() {
+    [ -n "$2" ] || return 0
     examine "$@"
-    [ "$state" = unmounted ] && [ -n "$2" ] && [ -n "$source" ] || return 0
-    folder=$(printf %s "$mount" | sed 's/\\040/ /g; s/\\134/\\/g')
-    # During a boot, systemd may be checking the file system.
-    systemctl start "$folder" >/dev/null 2>&1 || mount "$folder" >/dev/null 2>&1
+    if [ "$state" = unmounted ] && [ -n "$source" ]; then
+        folder=$(unescape "$mount")
+        # During a boot, systemd may be checking the file system.
+        systemctl start "$folder" >/dev/null 2>&1 || mount "$folder" >/dev/null 2>&1
+        examine "$@"
+    fi
+    if [ "$state" != present ]; then bind_again "$2" "$3"; fi
+}
+
+# POINT UUID: renews a bind mount that was made while the disk of its source was missing.
+bind_again() {
+    [ -n "$2" ] && find_bound_folder "$1" || return 0
+    find_mount /proc/self/mounts "$bound"
+    [ "$(uuid_of "$source")" = "$2" ] || return 0
+    shown=''
+    while read -r _ _ _ root target _; do
+        if [ "$target" = "$1" ]; then shown=$root; fi
+    done </proc/self/mountinfo
+    # Anything else there has been mounted by somebody.
+    case $bound in *"$shown") ;; *) return 0 ;; esac
+    folder=$(unescape "$1")
+    umount "$folder" 2>/dev/null
+    mount "$folder" >/dev/null 2>&1
 }
 
 # PLACE: whether its disk is attached to a host that has been reinstalled, and may not have mounted it yet.

@@ -55,7 +55,7 @@ fn a_blocked_run_names_two_ways_that_keep_the_other_checks() {
     lab.muster("up --yes --limit !store-1").success();
     lab.muster("node away store-1 -c lab").success();
     server_and_client(&lab, "broken", "");
-    lab.muster("up --yes").exits(1);
+    assert_says(&lab.muster("up --yes").exits(3), &["version 2 is restored, and healthy"]);
     assert_eq!(lab.hosts.run("a2", "cat /etc/motd"), "second");
 
     server_and_client(&lab, "third", "");

@@ -31,7 +31,7 @@ fn assert_returns(lab: &Lab, script: &str) {
 /// Overrides a built-in recipe by one that lacks its drop-in for crashes.
 fn write_without_restarts(lab: &Lab, recipe: &str) {
     let entries = fs_err::read_dir(Path::new(RECIPES).join(recipe)).unwrap().flatten();
-    for entry in entries.filter(|entry| entry.file_name() != "restart.conf") {
+    for entry in entries.filter(|entry| !entry.path().ends_with("nfs/restart.conf")) {
         let text = fs_err::read_to_string(entry.path()).unwrap();
         let text: String = text.split_inclusive('\n').filter(|line| !line.contains("muster-restart.conf")).collect();
         lab.sandbox.write(&format!("recipes/{recipe}/{}", entry.file_name().display()), &text);

@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Imitation, Output, SshHosts};
+use muster_testkit::{Imitation, Output, SshHosts, UsedHost};
 use serde_json::Value;
 
 use super::describe;
-use crate::lab::{Lab, PATIENCE};
+use crate::lab::{Lab, PATIENCE, assert_says};
 use crate::systems;
 
 /// The host that fails.
@@ -60,7 +60,7 @@ const SLURM: Site = Site {
 groups: { head: { recipe: slurm/head, hosts: [a1] }, compute: { recipe: slurm/compute, hosts: [a2] } }",
     node: "head-1",
     on_data_disk: "/home /var/lib/mysql /var/lib/slurm",
-    write: r#"su - student -c "timeout 100 srun -J $item touch $item""#,
+    write: r#"su - student -c "timeout 200 sbatch --wait -J $item --wrap 'touch $item'" || { squeue -l; sinfo -R; exit 1; }"#,
     read: "su - student -c \"test -e $item\" && sacct -anP -S now-1days -o jobname | grep -x $item",
 };
 
@@ -237,6 +237,42 @@ fn nfs() {
 #[ignore = "soak failures"]
 fn galera() {
     Trial::new(GALERA).pass_all_faults();
+}
+
+/// The copy on the server's data disk survives the first time, and none the second.
+#[test]
+#[ignore = "soak failures"]
+fn galera_after_the_reinstallation_of_all_hosts() {
+    const FOUND: &str = "exec db-1 -- /etc/mysql/galera-quorum --found";
+    let mut trial = Trial::new(GALERA);
+    let reinstall_all = |trial: &Trial| {
+        let hosts = ["a1", "a2", "a3"].map(|name| trial.lab.hosts.host(name));
+        hosts.iter().for_each(UsedHost::cut_power);
+        hosts.iter().for_each(UsedHost::reinstall);
+        hosts.iter().for_each(UsedHost::accept_host_key);
+    };
+
+    reinstall_all(&trial);
+    trial.mount_data();
+    let run = trial.lab.sandbox.start(&["up", "--yes"]);
+    eventually("the remedy", || {
+        let status = trial.run("status");
+        let has_begun = run.is_running() || !status.stdout.contains("was reinstalled");
+        assert!(has_begun, "{}", run.stderr());
+        (status.stderr.contains(FOUND), status)
+    });
+    trial.run(FOUND).success();
+    run.wait_within(RUN_TIME_MAX);
+    trial.follow_remedies("the loss of two copies");
+    trial.store_and_read("Survivor");
+
+    reinstall_all(&trial);
+    let refused = trial.run("up --yes");
+    assert_ne!(refused.code, 0, "{refused}");
+    assert_says(&refused, &["--allow-destroy"]);
+    trial.run("up --yes --allow-destroy=*").success();
+    trial.items.clear();
+    trial.store_and_read("Founder");
 }
 
 #[test]

@@ -62,3 +62,14 @@ fn a_client_whose_server_hangs_names_it_and_recovers() {
     lab.hosts.run("a1", "systemctl kill --signal=CONT nfs-share-sftp");
     wait_for("the mount", PATIENCE, || (lab.muster("status").code == 0).then_some(()));
 }
+
+#[test]
+#[ignore = "soak systems"]
+fn a_client_leaves_without_a_loss_of_data() {
+    let lab = server_and_client();
+    let file = fs_err::read_to_string(lab.sandbox.work().join("cluster.yaml")).unwrap();
+    lab.sandbox.write("cluster.yaml", &file.replace(", web: { recipe: nfs/client, hosts: [admin@a2] }", ""));
+    let plan = lab.muster("plan").success();
+    assert_says(&plan, &["web-1", "runs when the host leaves"]);
+    assert!(!plan.to_string().contains("loses data"), "{plan}");
+}

@@ -39,14 +39,13 @@ impl Resource for State {
         let compiled = &cluster.compiled;
         let mut changes = Vec::new();
         if inputs.applies_edits() {
-            let excluded: Vec<_> = inputs.engine.policy().all_excluded().into_iter().cloned().collect();
-            changes = edits::changes(applied, cluster, nodes, !excluded.is_empty());
+            let policy = inputs.engine.policy();
+            changes = edits::changes(applied, cluster, nodes, !policy.all_excluded().is_empty());
+            let excluded = muster_types::fold(&Vec::from_iter(policy.excluded.iter().flatten().cloned()));
             if !excluded.is_empty() {
-                context
-                    .reporter
-                    .notice(&format!("Excluded, apart from revocations: {}.", muster_types::fold(&excluded)));
+                context.reporter.notice(&format!("Excluded, apart from revocations: {excluded}."));
             }
-            let away = muster_types::fold(&Vec::from_iter(inputs.engine.policy().away.clone()));
+            let away = muster_types::fold(&Vec::from_iter(policy.away.clone()));
             if !away.is_empty() {
                 context.reporter.notice(&format!("Away until the agent returns, or until `muster node back`: {away}."));
             }

@@ -8,9 +8,10 @@ use muster_cloudinit::{Absent, Class, Item, Reaction, Step, StepKind, parse_docu
 use muster_plan::Change;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
 use muster_store::NodeRecord;
-use muster_types::{NodeName, ResourceKind, fold};
+use muster_types::{DataKind, NodeName, ResourceKind, fold};
 
 use crate::EngineConfig;
+use crate::inspect::held_data::is_lost;
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{holds_data, is_protected, undone_commands};
 use crate::node::config_diff::{EDITED_COMMANDS, possible};
@@ -126,7 +127,8 @@ pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actio
             .machine
             .as_ref()
             .is_some_and(|machine| config.providers.of(machine).capabilities().existing_hosts.is_some());
-        let Some(record) = observation.records.get(&action.node).filter(|_| is_host) else {
+        let Some(record) = observation.records.get(&action.node).filter(|it| is_host && !is_lost(it, observation))
+        else {
             continue;
         };
         for item in last_reloads(record) {
@@ -136,7 +138,8 @@ pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actio
             let reason = format!("the `undo` of {} runs when the host leaves", effect.step);
             let change =
                 ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, effect.item.to_string(), reason);
-            changes.push(change.with_risk(Risk::LOSES_DATA).on(&action.node));
+            let risk = Risk::LOSES_DATA.only_if(!has_only_disposable_data(record, &effect.item));
+            changes.push(change.with_risk(risk).on(&action.node));
         }
     }
     changes.extend(reloads.into_iter().map(|(item, nodes)| {
@@ -144,6 +147,14 @@ pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actio
         ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, item.to_string(), reason)
     }));
     changes
+}
+
+/// Whether the item is the `on_remove` of a recipe which has declared that nothing of it on this node has to last.
+fn has_only_disposable_data(record: &NodeRecord, item: &Item) -> bool {
+    let Some(recipe) = item.removed_recipe() else { return false };
+    let claims = record.data.claims.iter().filter(|(key, _)| key.split('/').next() == Some(recipe));
+    let kinds: Vec<DataKind> = claims.map(|(_, claim)| claim.kind).collect();
+    !kinds.is_empty() && kinds.iter().all(|kind| *kind == DataKind::Disposable)
 }
 
 /// Only the node knows the recipe of each reload, and whether its files will change.

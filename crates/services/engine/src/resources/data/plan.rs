@@ -27,7 +27,12 @@ pub(in crate::resources) struct Found {
 
 impl Found {
     /// Whether data of a lost machine, which no working one has, is really gone.
-    fn is_gone(&self, record: &NodeRecord, key: &str) -> bool {
+    fn is_gone(&self, record: &NodeRecord, key: &str, observation: &Observation) -> bool {
+        let is_replicated = record.data.claims.get(key).is_some_and(|claim| claim.kind == DataKind::Replicated);
+        let mut peers = observation.records.values().filter(|other| other.group == record.group);
+        if is_replicated && peers.any(|peer| has_survived(&self.survivors, &peer.name, key)) {
+            return false;
+        }
         match record.data.identity.places.get(key) {
             Some(places) => !places.is_empty() && !has_survived(&self.survivors, &record.name, key),
             // What is in its place needs consent anyway.
@@ -100,7 +105,7 @@ pub(super) fn plan(
                 changes.extend(
                     only_copies(record, declared, observation)
                         .into_iter()
-                        .filter(|key| found.is_gone(record, key))
+                        .filter(|key| found.is_gone(record, key, observation))
                         .map(|key| lost(ResourceKind::Data, key, &record.name)),
                 );
             }

@@ -56,7 +56,7 @@ impl Place {
     /// The same, after mounting its disk if that is attached.
     pub(super) fn mount(&self, machine: &Machine) -> Finding {
         let found = self.examine(machine);
-        if found.state != DataState::Unmounted {
+        if !matches!(found.state, DataState::Unmounted | DataState::Different) {
             return found;
         }
         run(machine, &self.call("mount_recorded"));
