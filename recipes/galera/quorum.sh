@@ -5,7 +5,7 @@
 state=/var/lib/mysql/grastate.dat
 warning=/run/muster/warnings/galera
 cause="it waits for the other members of its Galera cluster"
-remedy="start the other nodes; only if they are lost for good, and this one has the newest data: \`muster exec $1 -- $0 --found\`"
+remedy="start the other nodes; only if they are lost for good, and this one has the newest data: \`muster exec $1 -- $0 --found\`, then \`muster up\`"
 
 is_cut_off() { mariadb -Nse 'SHOW STATUS LIKE "wsrep_cluster_status"' 2>/dev/null | grep -qi non-primary; }
 

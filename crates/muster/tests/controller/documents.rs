@@ -186,5 +186,6 @@ fn whatever_is_printed_is_as_published() {
         name.starts_with(|letter: char| letter.is_ascii_lowercase()) && definition.get("$ref").is_none()
     });
     let documents: BTreeSet<&str> = documents.map(|(name, _)| name.as_str()).collect();
+    seen.retain(|name| published["$defs"][name].get("$ref").is_none());
     assert_eq!(documents, seen);
 }

@@ -254,7 +254,8 @@ fn galera_after_the_reinstallation_of_all_hosts() {
 
     reinstall_all(&trial);
     trial.mount_data();
-    let run = trial.lab.sandbox.start(&["up", "--yes"]);
+    assert_says(&trial.run("up --yes").exits(64), &["its disk has survived", "`--allow-destroy=3`"]);
+    let run = trial.lab.sandbox.start(&["up", "--yes", "--allow-destroy=3"]);
     eventually("the remedy", || {
         let status = trial.run("status");
         let has_begun = run.is_running() || !status.stdout.contains("was reinstalled");
@@ -263,13 +264,13 @@ fn galera_after_the_reinstallation_of_all_hosts() {
     });
     trial.run(FOUND).success();
     run.wait_within(RUN_TIME_MAX);
-    trial.follow_remedies("the loss of two copies");
+    trial.run("up --yes").success();
     trial.store_and_read("Survivor");
 
     reinstall_all(&trial);
-    let refused = trial.run("up --yes");
+    let refused = trial.run("up --yes --allow-destroy=3");
     assert_ne!(refused.code, 0, "{refused}");
-    assert_says(&refused, &["--allow-destroy"]);
+    assert_says(&refused, &["only copy is gone"]);
     trial.run("up --yes --allow-destroy=*").success();
     trial.items.clear();
     trial.store_and_read("Founder");
