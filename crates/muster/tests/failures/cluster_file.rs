@@ -36,7 +36,7 @@ const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 7] = [
 ];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 39] = [
+const PLACES: [KeyContext; 40] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -87,6 +87,7 @@ const PLACES: [KeyContext; 39] = [
     place("`all.filesystems.*`", "filesystems: { /data: { @ } }", &["device: /dev/sdb"]),
     place("`all.ensure.*`", "units: { postgresql: {} }, ensure: { built: { @ } }", &["test: make -q", "command: make"]),
     place("`all.units.*`", "units: { app: { @ } }", &[]),
+    place("`all.data.*`", "data: { uploads: { @ } }", &["paths: /srv/uploads"]),
     place("`groups.*.publish`", "publish: { @ }", &["port: 80"]),
     place("`groups.*.mounts.*`", "mounts: { /srv/site: { @ } }", &["from: ./site"]),
     place("`groups.*.certificates.*`", "certificates: { www: { @ } }", &["ca: lab", "path: /etc/ssl/www"]),

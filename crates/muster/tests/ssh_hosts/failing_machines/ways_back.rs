@@ -268,6 +268,7 @@ fn galera_after_the_reinstallation_of_all_hosts() {
     trial.store_and_read("Survivor");
 
     reinstall_all(&trial);
+    trial.lab.hosts.run(SERVER, "umount /data && mkfs.ext4 -qF /dev/sdb");
     let refused = trial.run("up --yes --allow-destroy=3");
     assert_ne!(refused.code, 0, "{refused}");
     assert_says(&refused, &["only copy is gone"]);
