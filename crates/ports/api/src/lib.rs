@@ -8,14 +8,12 @@ mod change_rules;
 pub mod check_text;
 mod condition;
 mod controller;
-pub mod data;
 mod event;
 mod frame;
 mod kept;
 mod load;
 pub mod machine;
 mod membership;
-mod mounts;
 mod preview;
 mod revocation;
 pub mod rotation;
@@ -38,12 +36,13 @@ pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
 pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal, SETTLE_SHARED, SharedRequest};
 pub use load::{LOAD, LOAD_FOR_CONTROLLER, LoadReply};
+pub use machine::data;
+pub use machine::mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use membership::{
     Answer, FORGET_NODES, GOSSIP_PORT, GossipConfig, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply,
     KeysRequest, MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, QueryEvent,
     SuspicionReport, TagsRequest, View,
 };
-pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use preview::{
     ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,
     PREVIEW, Preview, PreviewRequest, StepRefusal,

@@ -41,7 +41,7 @@ impl Resource for State {
         if inputs.applies_edits() {
             let policy = inputs.engine.policy();
             changes = edits::changes(applied, cluster, nodes, !policy.all_excluded().is_empty());
-            let excluded = muster_types::fold(&Vec::from_iter(policy.excluded.iter().flatten().cloned()));
+            let excluded = muster_types::fold(&Vec::from_iter(policy.excluded.clone().unwrap_or_default()));
             if !excluded.is_empty() {
                 context.reporter.notice(&format!("Excluded, apart from revocations: {excluded}."));
             }

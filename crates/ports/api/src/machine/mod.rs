@@ -1,5 +1,8 @@
 //! The faults of a node's machine, as its agent reports them in its status.
 
+pub mod data;
+pub(crate) mod mounts;
+
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
