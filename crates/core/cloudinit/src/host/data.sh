@@ -133,8 +133,9 @@ bind_again() {
     while read -r _ _ _ root target _; do
         if [ "$target" = "$1" ]; then shown=$root; fi
     done </proc/self/mountinfo
-    # Anything else there has been mounted by somebody.
+    # Such a mount shows a folder below the disk's mount point. Anything else there has been mounted by somebody.
     case $bound in *"$shown") ;; *) return 0 ;; esac
+    [ -z "$shown" ] || [ "$shown" != "${bound#"$point"}" ] || return 0
     folder=$(unescape "$1")
     umount "$folder" 2>/dev/null
     mount "$folder" >/dev/null 2>&1
