@@ -1,4 +1,4 @@
-//! The faults of a node's machine, as its agent reports them in its status.
+//! What an agent reports about its machine in its status: faults, mounts and lasting data.
 
 pub mod data;
 pub(crate) mod mounts;
