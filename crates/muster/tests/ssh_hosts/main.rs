@@ -28,6 +28,7 @@ mod spares;
 mod steps;
 mod stock_linux;
 mod systems;
+mod team;
 mod transfer;
 mod used;
 mod used_hosts;

@@ -1,0 +1,1 @@
+//! Moves the state to a controller on a host, and works through SSH.

@@ -1,0 +1,1 @@
+//! Finds the ways in that a person has, and ends them.

@@ -1,0 +1,1 @@
+//! Sends mail, webhooks and heartbeats, and reports missing backups.
