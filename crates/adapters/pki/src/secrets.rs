@@ -16,6 +16,8 @@ const NAME: &str = "secrets.json";
 const VERSION: u32 = 1;
 /// The number of replaced values that are kept of each secret.
 const PREVIOUS_MAX: usize = 16;
+/// The number of derived values that are kept in all. Each node may have a few of its own.
+const DERIVED_MAX: usize = 4096;
 
 const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 /// Random bytes from this value on are discarded, so that all characters are equally likely.
@@ -104,6 +106,10 @@ pub struct Secrets {
     current: BTreeMap<String, Redacted<String>>,
     /// Replaced values, the newest first. Programs and logs on the nodes may still have them.
     previous: BTreeMap<String, Vec<Redacted<String>>>,
+    /// The values of rollouts that have not been completed, the newest first.
+    unapplied: BTreeMap<String, Vec<Redacted<String>>>,
+    /// What templates have computed from secrets, the newest first.
+    derived: Vec<Redacted<String>>,
 }
 
 /// The content of the document.
@@ -113,6 +119,10 @@ struct Stored {
     secrets: BTreeMap<String, Redacted<String>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     previous: BTreeMap<String, Vec<Redacted<String>>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unapplied: BTreeMap<String, Vec<Redacted<String>>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    derived: Vec<Redacted<String>>,
 }
 
 impl Secrets {
@@ -130,7 +140,13 @@ impl Secrets {
         if stored.version != VERSION {
             return Err(damaged(format!("it has version {}, but only {VERSION} is supported", stored.version)));
         }
-        Ok(Self { current: stored.secrets, previous: stored.previous })
+        let Stored { secrets: current, previous, unapplied, derived, .. } = stored;
+        Ok(Self { current, previous, unapplied, derived })
+    }
+
+    fn into_write(self) -> Result<Write, PkiError> {
+        let Self { current: secrets, previous, unapplied, derived } = self;
+        Ok(Write::json(NAME, &Stored { version: VERSION, secrets, previous, unapplied, derived })?)
     }
 
     /// Returns the existing secrets, after replacing those given by the user and generating missing ones.
@@ -149,9 +165,8 @@ impl Secrets {
                     secrets.current.insert(name.clone(), shape.generate()?);
                 }
             }
-            let stored =
-                Stored { version: VERSION, secrets: secrets.current.clone(), previous: secrets.previous.clone() };
-            let writes = if stored.secrets == before.current { Vec::new() } else { vec![Write::json(NAME, &stored)?] };
+            let writes =
+                if secrets.current == before.current { Vec::new() } else { vec![secrets.clone().into_write()?] };
             Ok((writes, secrets))
         })
     }
@@ -167,14 +182,26 @@ impl Secrets {
         documents.update(NAME, move |found| {
             let mut secrets = Self::parse(documents, found)?;
             for (name, value) in values.clone() {
-                let previous = secrets.previous.entry(name).or_default();
-                previous.retain(|known| *known != value);
-                previous.insert(0, value);
-                previous.truncate(PREVIOUS_MAX);
+                put_first(secrets.unapplied.entry(name).or_default(), value, PREVIOUS_MAX);
             }
-            let stored = Stored { version: VERSION, secrets: secrets.current, previous: secrets.previous };
-            Ok((vec![Write::json(NAME, &stored)?], ()))
+            Ok((vec![secrets.into_write()?], ()))
         })
+    }
+
+    /// Stores values that templates have computed from secrets, so that later commands hide them too.
+    pub fn add_derived(documents: &Documents, values: &[Redacted<String>]) -> Result<(), PkiError> {
+        documents.update(NAME, |found| {
+            let mut secrets = Self::parse(documents, found)?;
+            for value in values {
+                put_first(&mut secrets.derived, value.clone(), DERIVED_MAX);
+            }
+            Ok((vec![secrets.into_write()?], ()))
+        })
+    }
+
+    /// How many values a secret has had since it had this one. `None` if it is not a former value.
+    pub fn values_since(&self, name: &str, value: &Redacted<String>) -> Option<usize> {
+        Some(self.previous.get(name)?.iter().position(|known| known == value)? + 1)
     }
 
     pub fn get(&self, name: &str) -> Option<&Redacted<String>> {
@@ -185,18 +212,28 @@ impl Secrets {
         self.current.keys()
     }
 
-    /// The values that must not appear in output: the current and the previous ones.
+    /// The values that must not appear in output: all that nodes may have, and those that derive from them.
     pub fn values(&self) -> impl Iterator<Item = &Redacted<String>> {
-        self.current.values().chain(self.previous.values().flatten())
+        let others = self.previous.values().chain(self.unapplied.values()).flatten();
+        self.current.values().chain(others).chain(&self.derived)
     }
+}
+
+fn put_first(values: &mut Vec<Redacted<String>>, value: Redacted<String>, values_max: usize) {
+    values.retain(|known| *known != value);
+    values.insert(0, value);
+    values.truncate(values_max);
 }
 
 impl Extend<(String, Redacted<String>)> for Secrets {
     fn extend<T: IntoIterator<Item = (String, Redacted<String>)>>(&mut self, secrets: T) {
         for (name, value) in secrets {
+            if let Some(unapplied) = self.unapplied.get_mut(&name) {
+                unapplied.retain(|known| *known != value);
+            }
             if let Some(old) = self.current.insert(name.clone(), value.clone()).filter(|old| *old != value) {
                 let previous = self.previous.entry(name).or_default();
-                previous.retain(|known| *known != value);
+                // One entry for each change, so that its position says how long ago it was.
                 previous.insert(0, old);
                 previous.truncate(PREVIOUS_MAX);
             }
@@ -206,6 +243,6 @@ impl Extend<(String, Redacted<String>)> for Secrets {
 
 impl FromIterator<(String, Redacted<String>)> for Secrets {
     fn from_iter<T: IntoIterator<Item = (String, Redacted<String>)>>(secrets: T) -> Self {
-        Self { current: secrets.into_iter().collect(), previous: BTreeMap::new() }
+        Self { current: secrets.into_iter().collect(), ..Self::default() }
     }
 }

@@ -52,8 +52,8 @@ pub struct Opened {
     pub(crate) pki: Documents,
     /// The generation of the last lease; agents refuse orders with an older one.
     pub generation: Generation,
-    /// Secret values, which must not appear in any output.
-    pub secrets: Vec<Redacted<String>>,
+    /// Has the values that must not appear in any output.
+    pub(crate) redactor: Redactor,
     /// The nodes that runs leave out because they are away.
     pub away: BTreeSet<NodeName>,
 }
@@ -93,7 +93,7 @@ impl Context {
         let providers = self.providers_of(&record).await?;
         let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
-        let secrets = Secrets::read(&pki)?.values().cloned().collect();
+        let redactor = Redactor::new(Secrets::read(&pki)?.values().cloned().collect());
         let generation = store.generation(&name).await?;
         if record.term.is_some()
             && let Err(error) = crate::expiry::process::ensure(&self.paths)
@@ -109,7 +109,7 @@ impl Context {
             providers,
             authority,
             generation,
-            secrets,
+            redactor,
             away: BTreeSet::new(),
         };
         Box::pin(away::load(&mut opened, None)).await?;
@@ -124,7 +124,7 @@ impl Context {
         if !current.is_empty() {
             let mut known = Secrets::read(&self.pki(name))?;
             known.extend(current);
-            opened.secrets = known.values().cloned().collect();
+            opened.redactor.add(known.values().cloned().collect());
             let providers = self.providers(name, recorded(&record), &known).await?;
             // The stored ones may be the newer ones.
             if providers.list(&Tags::new()).await.is_ok() {
@@ -151,7 +151,8 @@ impl Context {
         }
         let recorded = record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default();
         number_booted(compiled, recorded, &providers)?;
-        let values = known.values().cloned().collect();
+        let redactor = Redactor::new(known.values().cloned().collect());
+        compiled.hide_derived_secrets(redactor.clone());
         compiled.give_secrets(known);
         self.set_commands(compiled, None)?;
         if backlog::exists(&pki)? {
@@ -168,7 +169,7 @@ impl Context {
             providers,
             authority,
             generation,
-            secrets: values,
+            redactor,
             away: BTreeSet::new(),
         };
         Box::pin(away::load(&mut opened, None)).await?;
@@ -242,7 +243,7 @@ impl Context {
         }
         let mut secrets = Secrets::open_or_create(&pki, compiled.wanted_secrets(), brought)?;
         secrets.extend(known);
-        opened.secrets = secrets.values().cloned().collect();
+        opened.redactor.add(secrets.values().cloned().collect());
         compiled.give_secrets(secrets);
         self.set_commands(compiled, Some(self.local_commands))?;
         Ok(opened)
@@ -376,7 +377,7 @@ impl Opened {
             clock: Arc::new(SystemClock),
             policy,
             drain: orders.drain,
-            redact: self.secrets.clone(),
+            redactor: self.redactor(),
         });
         Ok(Ready { engine, events })
     }
@@ -388,7 +389,7 @@ impl Opened {
 
     /// A filter that removes the cluster's secrets from output.
     pub fn redactor(&self) -> Redactor {
-        Redactor::new(self.secrets.clone())
+        self.redactor.clone()
     }
 
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, Failure> {

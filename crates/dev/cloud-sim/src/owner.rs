@@ -50,7 +50,7 @@ impl Owner {
             clock: Arc::new(clock),
             policy,
             drain: Drain::Skip,
-            redact: Vec::new(),
+            redactor: muster_engine::Redactor::default(),
         })
     }
 }

@@ -201,7 +201,7 @@ async fn engine(folder: &Path, life: &Arc<Life>) -> Engine {
         clock: Arc::new(SystemClock),
         policy: Policy::default(),
         drain: Drain::AsDeclared,
-        redact: Vec::new(),
+        redactor: muster_engine::Redactor::default(),
     })
 }
 

@@ -223,6 +223,9 @@ pub struct ApplyRequest {
     /// The steps whose sources the sender would fetch for the node. If the node cannot, it fails before its first change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offered_sources: Vec<String>,
+    /// The document is refused unless this contains the last run that the node has seen. Agents before version 0.5 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Box<crate::lineage::Lineage>>,
 }
 
 /// Largest document that an agent accepts.

@@ -11,6 +11,7 @@ mod controller;
 mod event;
 mod frame;
 mod kept;
+pub mod lineage;
 mod load;
 pub mod machine;
 mod membership;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use muster_api::Event;
 use muster_plan::Policy;
 use muster_store::{LeaseHolder, Store};
-use muster_types::Redacted;
 use tokio::sync::mpsc;
 
 use crate::Limits;
 use crate::agents::link::AgentLinks;
 use crate::lease::Clock;
 use crate::providers::Providers;
+use crate::redact::Redactor;
 
 /// The components and settings of an engine.
 #[derive(Clone)]
@@ -35,8 +35,8 @@ pub struct EngineConfig {
     pub clock: Arc<dyn Clock>,
     pub policy: Policy,
     pub drain: Drain,
-    /// Secrets that are removed from events, records and results.
-    pub redact: Vec<Redacted<String>>,
+    /// Removes secrets from events, records and results.
+    pub redactor: Redactor,
 }
 
 impl EngineConfig {

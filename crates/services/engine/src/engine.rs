@@ -241,6 +241,7 @@ impl Engine {
         self.add_images(desired_state, &desired, &mut planned).await;
         let Planned { plan, inputs, known } = planned;
         let prepared = Prepared {
+            unknown_run: self.unknown_run(&observation.name, &replies)?,
             systems: BTreeMap::new(),
             together: Vec::new(),
             survey_findings: decisions.findings,

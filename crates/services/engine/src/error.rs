@@ -4,7 +4,9 @@ use muster_doc::Diagnostic;
 use muster_plan::Plan;
 use muster_provider::ProviderError;
 use muster_store::{Lease, StoreError};
-use muster_types::{ClusterName, Generation, NodeName, Timestamp, fold_names};
+use muster_types::{ClusterName, NodeName, Timestamp, fold_names};
+
+use crate::recovery::lineage::NewerOwner;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
@@ -25,10 +27,8 @@ pub enum EngineError {
     Locked { lease: Box<Lease> },
     #[error("the lease of cluster {cluster} was lost: {reason}")]
     LeaseLost { cluster: ClusterName, reason: String },
-    #[error(
-        "nodes of cluster {cluster} have taken orders of generation {newest}, but this state is at generation {held}: another owner has taken the cluster over, or this state is an old copy"
-    )]
-    Outlived { cluster: ClusterName, held: Generation, newest: Generation },
+    #[error("this state is an old copy, or another owner has taken the cluster over: {owner}")]
+    Outlived { cluster: ClusterName, owner: NewerOwner },
     #[error("the clock of this machine is wrong: {now}")]
     Clock { now: Timestamp },
     #[error("this engine holds the lease of cluster {held} and cannot work on {asked}")]
@@ -117,7 +117,7 @@ impl EngineError {
                     .to_owned()
             }
             Self::Outlived { cluster, .. } => {
-                format!("run commands on the machine that owns the cluster now, or take it over with `muster state adopt {cluster}`")
+                format!("run commands with the newer state, and share it with `muster state move`; or take the cluster over with `muster state adopt {cluster}`, and review `muster plan` with the current file")
             }
             Self::Clock { .. } => "set the clock, for example with `timedatectl set-ntp true`: certificates depend on it".to_owned(),
             Self::OtherCluster { .. } => "use one engine for each cluster".to_owned(),

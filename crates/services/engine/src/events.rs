@@ -36,7 +36,7 @@ pub(crate) struct Emitter {
 impl Emitter {
     pub(crate) fn new(cluster: ClusterName, config: &EngineConfig) -> Self {
         let (store, sender) = (Arc::clone(&config.store), config.events.clone());
-        let redactor = Redactor::new(config.redact.clone());
+        let redactor = config.redactor.clone();
         Self {
             run: run_id(),
             cluster,

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::EngineConfig;
+use crate::recovery::lineage;
 use crate::{EngineError, Limits};
 
 /// The clocks by which a holder checks how much time is left of its lease.
@@ -112,7 +113,8 @@ impl LeaseGuard {
         Ok(held.lease.generation)
     }
 
-    /// Raises the generation far above `newest`, because the previous owner may continue to count up.
+    /// Raises the generation far above `newest`, because the previous owner may continue to count up. Its runs
+    /// count as those of this state from now on.
     pub(crate) async fn raise(&self, config: &EngineConfig, newest: Generation) -> Result<(), EngineError> {
         let _changing = self.shared.changing.lock().await;
         let lease = self.shared.held().lease;
@@ -121,7 +123,7 @@ impl LeaseGuard {
         let raised = raised.map_err(EngineError::store("raise the generation of the cluster's lease"))?;
         config.links.under(raised.generation);
         self.shared.held.lock().lease = raised;
-        Ok(())
+        lineage::accept_up_to(&*config.store, self.cluster(), newest).map_err(EngineError::store("record the takeover"))
     }
 
     /// Returns when the lease is lost.

@@ -5,22 +5,26 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_api::{CheckEvent, EventBody, StatusReply};
+use muster_pki::{PkiError, Secrets};
+use muster_store::Documents;
 use muster_types::Redacted;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::compile::Members;
 use crate::run::outcome::NodeOutcome;
 
 /// Replaces a secret.
-const MARK: &str = "<secret>";
+pub(crate) const MARK: &str = "<secret>";
 /// Shorter values are not replaced, since they may occur by chance; generated secrets are longer.
-const BYTES_MIN: usize = 8;
+pub(crate) const BYTES_MIN: usize = 8;
 
-/// Replaces secrets in texts.
+/// Replaces secrets in texts. Clones share their values.
 #[derive(Debug, Clone, Default)]
 pub struct Redactor {
     /// Longest first, since one may be part of another.
     values: Arc<RwLock<Vec<Redacted<String>>>>,
+    /// The derived values that the state does not have yet.
+    unstored: Arc<Mutex<Vec<Redacted<String>>>>,
 }
 
 /// Minimum length at which single lines of a multi-line secret are replaced, too, since logs contain single lines.
@@ -43,13 +47,32 @@ impl Redactor {
         redactor
     }
 
-    pub(crate) fn add(&self, mut added: Vec<Redacted<String>>) {
+    pub fn add(&self, mut added: Vec<Redacted<String>>) {
         let forms: Vec<_> = added.iter().flat_map(forms).collect();
         added.extend(forms);
         added.retain(|value| value.expose().len() >= BYTES_MIN);
         let mut values = self.values.write();
         values.append(&mut added);
-        values.sort_by_key(|value| std::cmp::Reverse(value.expose().len()));
+        values.sort_by(|a, b| (b.expose().len(), b.expose()).cmp(&(a.expose().len(), a.expose())));
+        values.dedup();
+    }
+
+    /// Adds values that templates have computed from secrets.
+    pub(crate) fn add_derived(&self, values: Vec<Redacted<String>>) {
+        if !values.is_empty() {
+            self.unstored.lock().extend(values.iter().cloned());
+            self.add(values);
+        }
+    }
+
+    /// Adds the new ones of these to the cluster's secrets, for commands that render nothing.
+    pub(crate) fn store_derived(&self, pki: &Documents) -> Result<(), PkiError> {
+        let mut unstored = self.unstored.lock();
+        if !unstored.is_empty() {
+            Secrets::add_derived(pki, &unstored)?;
+            unstored.clear();
+        }
+        Ok(())
     }
 
     /// Adds the values that these nodes have published.

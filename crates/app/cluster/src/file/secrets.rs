@@ -126,6 +126,17 @@ pub(crate) fn changed(compiled: &Compiled, context: &Context) -> Result<Uploaded
     Ok(changed.collect())
 }
 
+/// The secrets that return to a value which they had before, each with the number of values that it has had since.
+pub(crate) fn returning(compiled: &Compiled, context: &Context) -> Result<BTreeMap<String, usize>, Failure> {
+    let changed = changed(compiled, context)?;
+    if changed.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let stored = Secrets::read(&context.pki(&compiled.spec.name.value))?;
+    Ok(changed.iter().filter_map(|(name, value)| Some((name.clone(), stored.values_since(name, value)?))).collect())
+}
+
 /// The changed secrets that are no credentials of a provider.
 pub(crate) fn changed_for_nodes(compiled: &Compiled, context: &Context) -> Result<UploadedSecrets, Failure> {
     let mut changed = changed(compiled, context)?;

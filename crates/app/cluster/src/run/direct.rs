@@ -113,7 +113,7 @@ impl<'a> DirectProposal<'a> {
     pub fn approve(&self, consent: &Consent) -> Result<Permit, Refusal> {
         let default_policy = Policy::default();
         let findings = Findings {
-            newer_owner: self.newer_owner,
+            newer_owner: self.newer_owner.clone(),
             question: self.question.as_ref().map(|question| question.text.as_str()),
             protected: &self.protected,
             ..Findings::default()

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_app::error::Failure;
+use muster_engine::Redactor;
 use muster_pki::{Authority, Secrets};
 use muster_provider::Tags;
 use muster_types::ClusterName;
@@ -37,7 +38,7 @@ pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened
         store,
         providers,
         authority,
-        secrets: secrets.values().cloned().collect(),
+        redactor: Redactor::new(secrets.values().cloned().collect()),
     }))
 }
 

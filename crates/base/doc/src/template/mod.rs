@@ -12,6 +12,7 @@ mod layout;
 mod legacy;
 mod numbers;
 mod quote;
+pub mod recording;
 mod tags;
 mod value;
 
@@ -119,6 +120,7 @@ fn new_environment(syntax: Option<SyntaxConfig>, configure: Configure) -> Enviro
         environment.set_syntax(syntax);
     }
     environment.set_formatter(|out, state, value| {
+        recording::note(value);
         SEEN.with_borrow_mut(|seen| *seen = Some(value.clone()));
         match numbers::printed_list(value) {
             Some(text) => out.write_str(&text).map_err(TemplateError::from),

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use muster_api::ApiError;
+use muster_api::lineage::LastRun;
 use muster_types::Generation;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +24,8 @@ pub enum ApplyError {
 pub enum ApplyRefusal {
     #[error("generation {offered} is older than {newest}, which this node has already accepted")]
     Stale { offered: Generation, newest: Generation },
+    #[error("this node has seen a run that the state lacks ({0})")]
+    UnknownRun(LastRun),
     #[error("the document does not match its hash")]
     HashMismatch,
     #[error("{step} of another document is still running")]
@@ -42,6 +45,7 @@ impl ApplyRefusal {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Stale { .. } => "stale_generation",
+            Self::UnknownRun(_) => "unknown_run",
             Self::HashMismatch => "hash_mismatch",
             Self::Busy { .. } => "busy",
             Self::Replace { .. } => "replace_needed",
@@ -54,6 +58,9 @@ impl ApplyRefusal {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::Stale { .. } => "another command has taken over this cluster; run yours again",
+            Self::UnknownRun(_) => {
+                "use the copy of the state that made that run, or take the cluster over with `muster state adopt`"
+            }
             Self::HashMismatch => "send it again: it was changed in transit",
             Self::Busy { .. } => {
                 "package installations are not interrupted, because that could break the node; try again when it has finished"
@@ -76,7 +83,7 @@ impl ApplyRefusal {
     pub fn status(&self) -> u16 {
         match self {
             Self::Busy { .. } => 503,
-            Self::Stale { .. } | Self::Replace { .. } | Self::TrialOver => 409,
+            Self::Stale { .. } | Self::UnknownRun(_) | Self::Replace { .. } | Self::TrialOver => 409,
             Self::HashMismatch | Self::Invalid { .. } => 400,
             Self::Journal(_) => 500,
         }

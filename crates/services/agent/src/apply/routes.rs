@@ -10,8 +10,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 use muster_api::access::{
-    CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings, Session,
+    CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, KeySearch, LIST_KEYS,
+    NodeEndings, NodeKeys, Session,
 };
+use muster_api::lineage::{BEGIN_RUN, BeginRun, LAST_RUN_PART, LastRun};
 use muster_api::{
     ACCEPT_CHANGES, ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, FAILING_TESTS, KEPT_PART, Kept, KeptRequest,
     OBSERVE, ObserveRequest, Observed, PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART, RevokeRequest, Revoked,
@@ -48,6 +50,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
     parts
         .routes(When::Enrolled, applier.clone())
         .post("/v1/config", configure)
+        .post(BEGIN_RUN.path, begin_run)
         .post(PREVIEW.path, preview)
         .get(FAILING_TESTS.path, failing_tests)
         .post(OBSERVE.path, observe)
@@ -56,6 +59,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
         .post(FIND_ACCESS.path, find_access)
+        .post(LIST_KEYS.path, list_keys)
         .post(CLOSE_SESSIONS.path, close_sessions)
         .get(ENDED_ACCESS.path, ended_access)
         .post(END_ACCESS.path, end_access)
@@ -93,6 +97,7 @@ impl StatusPart for ConfigStatus {
             status.parts.insert(StatusReply::PROTECTED.to_owned(), is_protected.into());
         }
         status.parts.extend(self.applier.revoked().map(|hash| (REVOKED_PART.to_owned(), hash)));
+        status.parts.extend(self.applier.last_run().map(|run| (LAST_RUN_PART.to_owned(), serde_json::json!(run))));
         let kept = self.applier.kept();
         if !kept.is_empty() {
             status.parts.insert(KEPT_PART.to_owned(), serde_json::json!(kept));
@@ -113,6 +118,17 @@ async fn configure(
     node.usage.touch();
     let events = applier.apply(request).await.map_err(|refused| Refusal::from(&refused))?;
     Ok(lines(events, node.limits.heartbeat))
+}
+
+async fn begin_run(
+    State(applier): State<Applier>,
+    Payload(request): Payload<BeginRun, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<Option<LastRun>>, Refusal> {
+    match applier.begin_run(&request).await {
+        Ok(()) => Ok(Json(None)),
+        Err(ApplyRefusal::UnknownRun(run)) => Ok(Json(Some(run))),
+        Err(refused) => Err(Refusal::from(&refused)),
+    }
 }
 
 async fn change_kept(
@@ -141,6 +157,13 @@ async fn find_access(
     Payload(person): Payload<Credentials, DOCUMENT_BYTES_MAX>,
 ) -> Result<Json<FoundAccess>, Refusal> {
     applier.find_access(person).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn list_keys(
+    State(applier): State<Applier>,
+    Payload(search): Payload<KeySearch, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<NodeKeys>, Refusal> {
+    applier.list_keys(search).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn close_sessions(

@@ -52,7 +52,14 @@ async fn run(
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message));
     }
     if let Some(generation) = generation(&headers)? {
-        state.applier.check_generation(generation).map_err(|refused| Refusal::from(&refused))?;
+        // An empty list announces a takeover. Checks may come from the plan of an old copy of the state, whose
+        // generation grows with each attempt, and must not lock the owner out.
+        let checked = if checks.is_empty() {
+            state.applier.check_generation(generation)
+        } else {
+            state.applier.check(generation)
+        };
+        checked.map_err(|refused| Refusal::from(&refused))?;
     }
     // A newer release of a built-in recipe may have a unit that the node only gets with the next `up`.
     for check in &mut checks {

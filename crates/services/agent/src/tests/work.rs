@@ -30,6 +30,7 @@ fn order(document: impl Into<String>) -> ApplyRequest {
         is_on_trial: false,
         withholds_access: false,
         offered_sources: Vec::new(),
+        lineage: None,
         generation: Generation(1),
         hash: token_hash(&document),
         document,

@@ -158,6 +158,9 @@ pub trait AgentLinks: Send + Sync {
         Ok(Endings::default())
     }
 
+    /// Stores what templates have computed from secrets so far. Called before nodes get it, since they may print it later.
+    fn store_derived_secrets(&self) {}
+
     /// The certificates that these links have renewed by themselves, or failed to.
     fn renewals(&self) -> Renewals {
         Renewals::new()

@@ -101,6 +101,13 @@ impl AgentLinks for TransportLinks {
         crate::endings::read(self.authority.documents())
     }
 
+    fn store_derived_secrets(&self) {
+        // This process hides them in any case, and the next call tries again.
+        if let Err(error) = self.redactor.store_derived(self.authority.documents()) {
+            tracing::warn!(error = chain(&error), "cannot store the values that derive from secrets");
+        }
+    }
+
     fn renewals(&self) -> Renewals {
         self.clients.renewals()
     }

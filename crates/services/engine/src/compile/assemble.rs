@@ -24,6 +24,7 @@ use crate::members::networks::Networks;
 use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
 use crate::members::vpn::VpnSection;
+use crate::notify::Notify;
 use crate::schedules::Schedules;
 
 /// The sections of cluster files that are read by the code that implements them.
@@ -35,6 +36,7 @@ pub const SECTIONS: &[KnownSection] = &[
     KnownSection::of::<Networks>(),
     KnownSection::of::<VpnSection>(),
     KnownSection::of::<Schedules>(),
+    KnownSection::of::<Notify>(),
 ];
 
 /// Reads a cluster file with the recipes and files that it refers to.
@@ -76,6 +78,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
     diagnostics.extend(sandbox_copy::check_name(&spec, options));
     override_spec(&mut spec, options.name, retained);
     check_blocks(&spec.blocks, options, &mut diagnostics);
+    diagnostics.extend(Notify::check(&spec));
     let volumes = volumes::read(&mut spec, &mut diagnostics);
     let volumes = sandbox_copy::isolate(&mut spec, volumes, options);
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
@@ -139,6 +142,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         last_view: LastView::default(),
         wanted_secrets,
         secrets: Secrets::default(),
+        derived: None,
         reading: reading(options),
         folders: folders.clone(),
         earlier: BTreeMap::new(),

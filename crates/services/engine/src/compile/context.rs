@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use super::from_recipe::label::label;
 use super::ids::node_id;
 use super::load::HostValues;
+use super::render::derived::use_secret;
 use super::render::variables::LateVariables;
 use super::{Member, Members, NodeValues, functions};
 use crate::members::networks::Networks;
@@ -536,7 +537,7 @@ impl Object for Scope {
             "cluster_id" => Some(Value::from(self.view.cluster_id.to_string())),
             "provider" => Some(self.provider.clone()),
             "vars" => Some(self.late_vars.over(self.vars.clone(), Value::from_dyn_object(Arc::clone(self)))),
-            "secrets" => Some(self.secrets.clone()),
+            "secrets" => Some(use_secret(self.secrets.clone())),
             "node" => self.node.clone().map(Value::from_dyn_object),
             "group" => self.group.clone().map(Value::from_dyn_object),
             "groups" => {

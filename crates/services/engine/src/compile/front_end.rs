@@ -117,6 +117,7 @@ impl<'a> ClusterBuilder<'a> {
             last_view: LastView::default(),
             wanted_secrets: BTreeMap::new(),
             secrets: Secrets::default(),
+            derived: None,
             host_lists: BTreeMap::new(),
             inventories: Vec::new(),
             kept_profiles: Vec::new(),

@@ -126,6 +126,8 @@ pub struct Compiled {
     /// Secrets that recipes of the file declare, as `recipe/name`.
     wanted_secrets: BTreeMap<String, SecretShape>,
     secrets: Secrets,
+    /// Set once the cluster is open.
+    derived: Option<render::derived::DerivedSecrets>,
     /// The options with which it was read.
     pub reading: Reading,
     folders: Folders,

@@ -13,9 +13,8 @@ use muster_types::{GroupName, Redacted};
 use super::Compiled;
 use super::context::Origin;
 use super::group::Group;
-
-/// Replaces a secret in messages.
-const REPLACED: &str = "<secret>";
+use super::render::derived::DerivedSecrets;
+use crate::redact::{MARK, Redactor};
 
 impl Compiled {
     /// The secrets that the file's recipes declare, as `recipe/name`.
@@ -26,6 +25,11 @@ impl Compiled {
     /// Sets the secrets for templates. For a missing secret, templates get a placeholder of the same form.
     pub fn give_secrets(&mut self, secrets: Secrets) {
         self.secrets = secrets;
+    }
+
+    /// From now on, renderings add what they compute from secrets to this redactor.
+    pub fn hide_derived_secrets(&mut self, redactor: Redactor) {
+        self.derived = Some(DerivedSecrets::new(redactor));
     }
 
     /// Those that templates see.
@@ -70,8 +74,12 @@ impl Compiled {
     /// Removes secrets from messages, which may quote the output of a template.
     pub(super) fn without_secrets(&self, found: Vec<Diagnostic>) -> Vec<Diagnostic> {
         let secrets = self.secrets();
-        let clean =
-            |text: String| secrets.iter().fold(text, |text, secret| text.replace(secret.expose().as_str(), REPLACED));
+        let clean = |mut text: String| {
+            if let Some(derived) = &self.derived {
+                derived.redactor.clean(&mut text);
+            }
+            secrets.iter().fold(text, |text, secret| text.replace(secret.expose().as_str(), MARK))
+        };
         let clean = |found: Diagnostic| Diagnostic { message: clean(found.message), hint: clean(found.hint), ..found };
         found.into_iter().map(clean).collect()
     }

@@ -10,6 +10,7 @@ use muster_store::NodeRecord;
 use muster_types::Redacted;
 
 use super::context::{NodeValue, Scope, note_missing};
+use super::render::derived::use_secret;
 use super::{OtherAddresses, RecipeSettings};
 
 /// What the owner has recorded about the machine of a node. A new machine starts without any.
@@ -126,5 +127,5 @@ pub(super) fn published(scope: &Scope, role: &str, name: &str) -> Result<Value, 
     if value.is_none() {
         note_missing(&node.name);
     }
-    Ok(Value::from(value.unwrap_or_default()))
+    Ok(use_secret(Value::from(value.unwrap_or_default())))
 }

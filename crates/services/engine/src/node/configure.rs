@@ -13,6 +13,7 @@ use muster_stdx::Backoff;
 use muster_types::{Phase, Redacted};
 use tokio::time::Instant;
 
+use crate::EngineError;
 use crate::agents::link::{AgentLink, LinkError};
 use crate::compile::{Members, RenderFault, Rendered, written};
 use crate::inspect::foreign_data::host_of;
@@ -27,6 +28,7 @@ use crate::node::name_list::some;
 use crate::node::volumes::presence;
 use crate::node::{checks, owner_tasks, turns};
 use crate::planning::change_rules::gate;
+use crate::recovery::lineage;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
 use crate::run::rollout::node::begin_trial;
@@ -210,6 +212,7 @@ pub(crate) async fn apply(
     rendered: &Rendered,
     reloads: Reloads,
 ) -> Result<(), Stop> {
+    node.run.config.links.store_derived_secrets();
     let is_on_trial = Box::pin(begin_trial(node)).await?;
     let reload = reloads == Reloads::Always;
     let limit = node.desired.and_then(|desired| desired.timeout);
@@ -280,6 +283,8 @@ pub(crate) async fn apply(
 
 fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop> {
     let origins = node.desired.map(|desired| protection::origins(Some(&node.record), desired, rendered));
+    let lineage = lineage::read(&*node.run.config.store, &node.record.cluster);
+    let lineage = lineage.map_err(EngineError::store("read the earlier runs"))?;
     Ok(ApplyRequest {
         generation: node.run.hold.check()?,
         hash: rendered.hash.clone(),
@@ -295,6 +300,7 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
         is_on_trial: false,
         withholds_access: node.source == Source::FormerFile || !node.run.rollout.restores_access,
         offered_sources: Vec::new(),
+        lineage: Some(Box::new(lineage)),
     })
 }
 

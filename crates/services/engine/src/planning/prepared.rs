@@ -20,6 +20,7 @@ use crate::planning::change_rules::finding::Finding;
 use crate::planning::change_rules::together::Together;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
+use crate::recovery::lineage::NewerOwner;
 use crate::resources::orders::Orders;
 use crate::run::rollout::state::Rollout;
 
@@ -42,6 +43,8 @@ pub struct Prepared {
     pub(crate) is_partial: bool,
     pub(crate) facts: BTreeMap<NodeName, Facts>,
     pub(crate) replies: Replies,
+    /// A run that a node has seen, and that this state lacks.
+    pub(crate) unknown_run: Option<NewerOwner>,
     pub(crate) previews: Previews,
     pub(crate) together: Vec<Together>,
     pub(crate) survey_findings: Vec<(NodeName, Finding)>,

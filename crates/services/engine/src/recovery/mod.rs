@@ -3,6 +3,7 @@
 
 mod alignment;
 pub mod endings;
+pub mod lineage;
 pub mod missed;
 
 use std::collections::{BTreeMap, BTreeSet};

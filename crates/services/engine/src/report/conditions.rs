@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{Condition, HealthState, NodeStatus, PeerReport, StatusReply};
 use muster_transport::Renewals;
-use muster_types::{ClusterName, Generation, NodeName, Phase, ResourceKind, Timestamp, fold_names};
+use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp, fold_names};
 
 use crate::agents::link::{LinkError, Replies};
 use crate::inspect::facts::Reports;
+use crate::recovery::lineage::NewerOwner;
 use crate::report::explain::diagnose;
 
 const WARNINGS_SHOWN_MAX: usize = 4;
@@ -53,12 +54,15 @@ pub(super) fn of_unrecorded(members: &BTreeSet<NodeName>) -> Option<Condition> {
         .then(|| condition.with_remedy("list them in the file, and run `muster state adopt --file FILE`"))
 }
 
-pub(super) fn of_owner(cluster: &ClusterName, held: Generation, newest: Generation) -> Option<Condition> {
-    let cause =
-        "the nodes refuse orders from this state: another owner has taken the cluster over, or this is an old copy";
-    let remedy = crate::EngineError::Outlived { cluster: cluster.clone(), held, newest }.hint();
-    (newest > held)
-        .then(|| Condition::new(ResourceKind::File, "owner", HealthState::Warning, cause).with_remedy(remedy))
+pub(super) fn of_owner(cluster: &ClusterName, owner: NewerOwner) -> Condition {
+    let cause = match &owner {
+        NewerOwner::Generation { .. } => {
+            "the nodes refuse orders from this state: another owner has taken the cluster over, or this is an old copy"
+                .to_owned()
+        }
+        NewerOwner::Run { .. } => format!("this is an old copy, or another owner has taken the cluster over: {owner}"),
+    };
+    Condition::new(ResourceKind::File, "owner", HealthState::Warning, cause).with_remedy(owner.error(cluster).hint())
 }
 
 fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {

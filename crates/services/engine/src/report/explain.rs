@@ -17,7 +17,6 @@ use crate::inspect::health_checks::remark;
 use crate::inspect::observe::observe_available;
 use crate::inspect::peer_reports::peer_reports;
 use crate::planning::recorded_nodes;
-use crate::redact::Redactor;
 use crate::report::causes;
 use crate::{Engine, EngineError};
 
@@ -127,7 +126,7 @@ impl Engine {
         let reported: Vec<_> =
             ours.filter_map(|event| Some(Evidence::logged(event.at, words(&event.body, node)?))).collect();
         evidence.extend(reported.into_iter().rev().take(EVENTS_SHOWN_MAX).rev());
-        let redactor = Redactor::new(self.config.redact.clone());
+        let redactor = self.config.redactor.clone();
         for Evidence { text, line, .. } in &mut evidence {
             redactor.clean(line);
             redactor.clean(text);

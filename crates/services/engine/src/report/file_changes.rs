@@ -13,6 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::file_diff::{Difference, compare, mark_unknown, written};
+use super::literal_secrets::mask;
 use super::lockouts::Transition;
 use super::system_diff;
 use crate::compile::{DesiredNode, Members, Rendered};
@@ -72,7 +73,7 @@ impl Engine {
 impl<'a> Comparison<'a> {
     pub(crate) fn new(engine: &'a Engine, desired_state: &'a dyn DesiredState, prepared: &'a Prepared) -> Self {
         let guesses = [2, 64].map(|seed| guessed(prepared, seed));
-        let redactor = Redactor::new(engine.config.redact.clone());
+        let redactor = engine.config.redactor.clone();
         redactor.learn(&prepared.known.members);
         Self { engine, desired_state, prepared, guesses, redactor }
     }
@@ -150,7 +151,11 @@ impl<'a> Comparison<'a> {
                 self.observe_by_script(node, verb, Transition { applied: &applied, steps: &steps }, &ending).await?
             }
         };
-        differences.extend(observed.into_iter().map(|found| (Some(found.path), summary(&found.text))));
+        for found in observed {
+            let text =
+                if has_lines_quoted(&found.path, &steps) { mask(&self.cleaned(&found.text)) } else { found.text };
+            differences.insert((Some(found.path), summary(&text)));
+        }
 
         let runs = |step: &&Step| {
             let is_observed = step.class == Class::Converge && agent.is_some();
@@ -202,7 +207,7 @@ impl<'a> Comparison<'a> {
                     let earlier = self.earlier_addition(&node.name, step, applied);
                     Some(written(before, file, earlier.as_ref(), self.is_existing_host(node)))
                 });
-                let difference = new.and_then(|new| compare(old.as_ref(), &new, &self.redactor));
+                let difference = new.and_then(|new| compare(path, old.as_ref(), &new, &self.redactor));
                 differences.extend(difference.map(|difference| ((*path).to_owned(), difference)));
             }
         }
@@ -246,6 +251,11 @@ impl<'a> Comparison<'a> {
             _ => Err("the agent does not answer".to_owned()),
         }
     }
+}
+
+/// Whether the differences for this path quote lines of it, which may have passwords.
+fn has_lines_quoted(path: &str, steps: &[Step]) -> bool {
+    path == "/etc/fstab" || steps.iter().any(|step| matches!(&step.kind, StepKind::Lines(lines) if lines.path == path))
 }
 
 async fn by_agent(link: &dyn AgentLink, script: &str) -> Result<String, String> {

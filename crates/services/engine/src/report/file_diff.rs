@@ -9,6 +9,7 @@ use muster_cloudinit::{FileStep, place_addition};
 use muster_types::shell::quote;
 use similar::TextDiff;
 
+use super::literal_secrets::{has_private_key, mask, names_secret};
 use crate::Redactor;
 
 /// Larger files are not read completely.
@@ -109,7 +110,7 @@ pub(super) fn mark_unknown(one: &[u8], other: &[u8]) -> Vec<u8> {
 }
 
 /// `None` if nothing changes.
-pub(super) fn compare(old: Option<&File>, new: &File, redactor: &Redactor) -> Option<Difference> {
+pub(super) fn compare(path: &str, old: Option<&File>, new: &File, redactor: &Redactor) -> Option<Difference> {
     let is_too_large = old.is_some_and(|old| old.content.len() > BYTES_MAX);
     let changed = if is_too_large { "too large to compare" } else { "changed" };
     let summary = match old {
@@ -126,9 +127,10 @@ pub(super) fn compare(old: Option<&File>, new: &File, redactor: &Redactor) -> Op
     if is_too_large {
         return Some(Difference { summary, diff: String::new() });
     }
-    let texts = text(new, redactor).and_then(|new| Ok((old.map_or(Ok(""), |old| text(old, redactor))?, new)));
+    let texts =
+        text(path, new, redactor).and_then(|new| Ok((old.map_or(Ok(""), |old| text(path, old, redactor))?, new)));
     Some(match texts {
-        Ok((old, new)) => Difference { summary, diff: unified_diff(old, new) },
+        Ok((old, new)) => Difference { summary, diff: masked(&unified_diff(old, new)) },
         Err(reason) => Difference { summary: format!("{summary}; not shown: {reason}"), diff: String::new() },
     })
 }
@@ -138,11 +140,24 @@ pub fn unified_diff(old: &str, new: &str) -> String {
     TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new).unified_diff().to_string()
 }
 
+/// Lines are masked after the comparison, so that a changed password still shows as a changed line.
+fn masked(diff: &str) -> String {
+    let mut masked = String::new();
+    for line in diff.split_inclusive('\n') {
+        let (sign, text) = line.split_at_checked(1).unwrap_or(("", line));
+        masked.push_str(sign);
+        masked.push_str(&mask(text));
+    }
+    masked
+}
+
 /// The content, or why it is not shown. Redacting is not enough, because the secrets that are being replaced are not known.
-fn text<'a>(file: &'a File, redactor: &Redactor) -> Result<&'a str, &'static str> {
+fn text<'a>(path: &str, file: &'a File, redactor: &Redactor) -> Result<&'a str, &'static str> {
+    let name = path.rsplit('/').next().unwrap_or(path);
     match std::str::from_utf8(&file.content) {
         _ if file.mode & READABLE_BY_ALL == 0 => Err("not readable by all users"),
         Ok(text) if redactor.cleaned(text) != text => Err("contains a secret"),
+        Ok(text) if names_secret(name) || has_private_key(text) => Err("may contain a secret"),
         Ok(text) if !text.contains('\0') => Ok(text),
         _ => Err("not UTF-8 text"),
     }
@@ -158,10 +173,12 @@ mod tests {
     fn content_that_may_be_secret_is_not_shown() {
         let file = |mode, text: &str| File { mode, owner: of_root(), content: text.into() };
         let redactor = Redactor::new(vec![Redacted::new("the new password".to_owned())]);
-        let diff = |old: File, new: File| compare(Some(&old), &new, &redactor).unwrap().diff;
+        let diff = |old: File, new: File| compare("/etc/app.conf", Some(&old), &new, &redactor).unwrap().diff;
         assert_eq!(diff(file(0o644, "a\n"), file(0o644, "b\n")), "@@ -1 +1 @@\n-a\n+b\n");
         assert_eq!(diff(file(0o600, "a\n"), file(0o644, "b\n")), "");
         assert_eq!(diff(file(0o644, "the old password"), file(0o644, "the new password")), "");
+        let masked = "@@ -1 +1 @@\n-password = <secret>\n+password = <secret>\n";
+        assert_eq!(diff(file(0o644, "password = one\n"), file(0o644, "password = two\n")), masked);
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub(crate) mod file_changes;
 pub(crate) mod file_diff;
 mod hazards;
 pub(crate) mod last_run;
+pub mod literal_secrets;
 pub(crate) mod lockouts;
 mod login_files;
 pub mod machine;

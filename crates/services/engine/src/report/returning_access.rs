@@ -1,9 +1,10 @@
-//! Finds the access that an earlier cluster file gives, and a later one has ended. Pure.
+//! Finds the access that an earlier cluster file gives, and a later one has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use muster_cloudinit::{AccountField, Item, Step, StepKind, Withheld, ended_passwords, losing_access};
+use muster_api::access::Endings;
+use muster_cloudinit::{AccountField, Barred, Item, Step, StepKind, Withheld, ended_passwords, losing_access};
 use muster_types::NodeName;
 
 use super::file_changes::Comparison;
@@ -34,11 +35,16 @@ impl Engine {
         prepared: &Prepared,
     ) -> Vec<(NodeName, ReturningAccess)> {
         let comparisons = [earlier, later].map(|file| Comparison::new(self, file, prepared));
+        // If the endings cannot be read, the plan asks about that access too.
+        let ended = barred(&self.config.links.endings().unwrap_or_default());
+        let nothing = Barred::default();
         let mut found = Vec::new();
         for node in prepared.desired.iter().filter(|node| self.selects(&node.name)) {
-            let [old, new] = comparisons.each_ref().map(|file| file.render(&node.name, 0).unwrap_or_default());
+            let barred = if enforces_endings(prepared, &node.name) { &ended } else { &nothing };
+            let [old, new] =
+                comparisons.each_ref().map(|file| restricted(file.render(&node.name, 0).unwrap_or_default(), barred));
             let mut access = of_files(node, &old, &new);
-            access.extend(accounts(&old, &new).into_iter().map(ReturningAccess::Account));
+            access.extend((&accounts(&old, &new) - &barred.accounts).into_iter().map(ReturningAccess::Account));
 
             let [old, new] = [earlier, later]
                 .map(|file| file.certificates(&node.name, &[], OtherAddresses::default()).unwrap_or_default());
@@ -59,6 +65,30 @@ impl fmt::Display for ReturningAccess {
             Self::Restriction(path) => write!(f, "the restrictions in {path} change"),
         }
     }
+}
+
+/// The access of the people who have left, which no configuration gives back.
+fn barred(endings: &Endings) -> Barred {
+    let mut barred = Barred::default();
+    for credentials in endings.in_force() {
+        barred.accounts.extend(credentials.account.iter().filter(|account| *account != "root").cloned());
+        barred.logins.extend((!credentials.spares_logins).then(|| credentials.person.clone()));
+        barred.keys.extend(credentials.keys.iter().cloned());
+    }
+    barred
+}
+
+/// Agents before version 0.4 do not.
+fn enforces_endings(prepared: &Prepared, node: &NodeName) -> bool {
+    let Some(Ok(reply)) = prepared.replies.get(node) else { return true };
+    !["0.0.", "0.1.", "0.2.", "0.3."].iter().any(|old| reply.version.starts_with(old))
+}
+
+fn restricted(mut steps: Vec<Step>, barred: &Barred) -> Vec<Step> {
+    for step in &mut steps {
+        step.kind = barred.restrict(&step.kind).into_owned();
+    }
+    steps
 }
 
 fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {

@@ -20,7 +20,7 @@ use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
 use crate::planning::recorded_nodes;
-use crate::redact::Redactor;
+use crate::recovery::lineage::NewerOwner;
 use crate::report::last_run::{LastRun, last_run};
 use crate::report::{causes, conditions, machine};
 use crate::resources::resource::HealthInputs;
@@ -76,7 +76,7 @@ impl Engine {
         }
         let mut said = peer_reports(&replies, observation.records.keys());
         let reported = last_run(&self.config, observation.cluster.as_ref()).await?;
-        let redactor = Redactor::new(self.config.redact.clone());
+        let redactor = &self.config.redactor;
         let nodes = observation.records.values().map(|record| {
             let mut status = recorded(&observation, record, &replies);
             let is_under_way = !matches!(status.phase, Phase::Ready | Phase::Failed | Phase::Stopped)
@@ -138,7 +138,9 @@ impl Engine {
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         let held = self.config.store.generation(cluster).await.map_err(EngineError::store("read the generation"))?;
         let newest = crate::inspect::ownership::newest_generation(&replies, observation.machines.values());
-        conditions.extend(conditions::of_owner(cluster, held, newest).filter(|_| observation.cluster.is_some()));
+        let owner = self.unknown_run(cluster, &replies)?.or_else(|| NewerOwner::by_generation(held, newest));
+        let owner = owner.filter(|_| observation.cluster.is_some());
+        conditions.extend(owner.map(|owner| conditions::of_owner(cluster, owner)));
         conditions.extend(of_machines);
         conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));

@@ -1,17 +1,21 @@
-//! Keeps a previous owner from changing a cluster through its providers, which, unlike agents, know no generations.
+//! Keeps a previous owner, or an old copy of the state, from changing a cluster: also through its providers, which, unlike
+//! agents, know no generations.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use muster_api::lineage::{BEGIN_RUN, BeginRun, LastRun, RunMark};
 use muster_provider::{ProviderError, Tags};
-use muster_types::{ClusterName, Generation, NodeName, Phase};
+use muster_types::{ClusterName, Generation, NodeName, Phase, Timestamp};
 
 use crate::agents::link::Replies;
+use crate::inspect::facts::agents;
 use crate::inspect::observe::Observation;
 use crate::inspect::ownership::{GENERATION_TAG, newest_generation, unrecorded_members};
 use crate::lease::LeaseGuard;
 use crate::planning::prepared::Prepared;
+use crate::recovery::lineage::{self, NewerOwner};
 use crate::{Engine, EngineError};
 
 const TAGS_AT_ONCE: usize = 8;
@@ -28,16 +32,9 @@ pub struct Ownership {
     pub unrecorded: BTreeSet<NodeName>,
 }
 
-/// Nodes have taken orders of a generation that this state has not reached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NewerOwner {
-    pub held: Generation,
-    pub newest: Generation,
-}
-
 impl NewerOwner {
     pub fn error(self, cluster: &ClusterName) -> EngineError {
-        EngineError::Outlived { cluster: cluster.clone(), held: self.held, newest: self.newest }
+        EngineError::Outlived { cluster: cluster.clone(), owner: self }
     }
 }
 
@@ -49,7 +46,8 @@ impl Prepared {
 
     pub fn owner_after(&self, held: Generation) -> Option<NewerOwner> {
         let newest = newest_generation(&self.replies, self.observation.machines.values());
-        (newest > held && self.observation.cluster.is_some()).then_some(NewerOwner { held, newest })
+        let owner = self.unknown_run.clone().or_else(|| NewerOwner::by_generation(held, newest));
+        owner.filter(|_| self.observation.cluster.is_some())
     }
 }
 
@@ -90,9 +88,53 @@ impl Engine {
         let newest = of_hosts.max(newest_generation(&answers, &machines));
         let held = self.config.store.generation(cluster).await.map_err(EngineError::store("read the generation"))?;
         Ok(Ownership {
-            newer_owner: (newest > held).then_some(NewerOwner { held, newest }),
+            newer_owner: self.unknown_run(cluster, &answers)?.or_else(|| NewerOwner::by_generation(held, newest)),
             unrecorded: unrecorded_members(&self.config, cluster, &answers).await?,
         })
+    }
+
+    /// Adds a run to the lineage of the state, and then tells the nodes, which refuse copies without it from then on.
+    /// Comes before the first change of an approved plan. Nodes that miss it learn it with their configuration.
+    pub async fn begin_run(&self, prepared: &Prepared, version: u64, author: String) -> Result<(), EngineError> {
+        let Prepared { observation, replies, plan, .. } = prepared;
+        let (config, cluster) = (&self.config, &observation.name);
+        config.links.store_derived_secrets();
+        if plan.is_empty() {
+            return Ok(());
+        }
+
+        let generation = self.hold(cluster).await?.check()?;
+        let run = LastRun { mark: RunMark { generation, id: rand::random() }, version, author, at: Timestamp::now() };
+        let recorded = lineage::update(&*config.store, cluster, |lineage| {
+            // A state without a record of the cluster takes it over.
+            if observation.cluster.is_none() {
+                lineage.accept_up_to(generation.max(newest_generation(replies, observation.machines.values())));
+            }
+            lineage.push(run.clone());
+        });
+        let request = &BeginRun { generation, lineage: recorded.map_err(EngineError::store("record the run"))? };
+
+        let mut requests = Vec::new();
+        for (node, link) in agents(config, observation) {
+            if replies.get(&node).is_some_and(Result::is_ok) {
+                requests.push(async move {
+                    let answer = tokio::time::timeout(config.limits.ask, link.ask(&BEGIN_RUN, request)).await;
+                    let run = answer.ok()?.ok()??;
+                    Some(NewerOwner::Run { node, run })
+                });
+            }
+        }
+        // Another copy may have begun a run since the plan was made.
+        let refusals: Vec<_> = stream::iter(requests).buffer_unordered(config.queries_max().await).collect().await;
+        refusals.into_iter().flatten().next().map_or(Ok(()), |owner| Err(owner.error(cluster)))
+    }
+
+    pub(crate) fn unknown_run(
+        &self,
+        cluster: &ClusterName,
+        replies: &Replies,
+    ) -> Result<Option<NewerOwner>, EngineError> {
+        NewerOwner::by_run(&*self.config.store, cluster, replies).map_err(EngineError::store("read the earlier runs"))
     }
 
     /// Writes the generation of a takeover to the machines in clouds. Some states allow no tags, and one machine is enough.
@@ -126,7 +168,7 @@ impl Engine {
             hold.raise(&self.config, newest).await?;
             return self.tag_generation(hold, observation).await;
         }
-        Err(EngineError::Outlived { cluster: hold.cluster().clone(), held, newest })
+        Err(NewerOwner::Generation { held, newest }.error(hold.cluster()))
     }
 }
 

@@ -91,7 +91,7 @@ async fn secrets_leave_neither_by_events_nor_by_records_nor_by_the_account() {
     world.agents.trouble("head-1", Trouble::FailStep, 1);
     // What the agents of these tests say, and what fails.
     let redact = ["some words", "the command failed"].map(|text| Redacted::new(text.to_owned())).to_vec();
-    let mut process = world.process_with(&Mortality::default(), |config| config.redact = redact);
+    let mut process = world.process_with(&Mortality::default(), |config| config.redactor.add(redact));
     let plan = process.engine.plan(&web()).await.unwrap();
     let outcome = process.engine.up(&web(), plan, CancellationToken::new()).await.unwrap();
     assert_eq!(outcome.nodes[0].reason, "runcmd[0] failed: <secret> (exit code 1)");

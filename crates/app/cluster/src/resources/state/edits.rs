@@ -31,8 +31,9 @@ pub(super) fn changes(
     changes
 }
 
-pub(super) fn of_secret(name: &str) -> ResourceChange {
-    let reason = format!("the secret `{name}` has a new value; a service gets it at its next start");
+pub(super) fn of_secret(name: &str, is_former_value: bool) -> ResourceChange {
+    let change = if is_former_value { "returns to a former value" } else { "has a new value" };
+    let reason = format!("the secret `{name}` {change}; a service gets it at its next start");
     ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", reason)
 }
 

@@ -21,13 +21,20 @@ pub(super) struct State;
 
 #[async_trait]
 impl Resource for State {
-    type Seen<'a> = Vec<String>;
+    /// The entries for changed secrets.
+    type Seen<'a> = Vec<ResourceChange>;
 
     async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(Vec::new());
         }
-        Ok(secrets::changed(&inputs.cluster.compiled, inputs.context)?.into_keys().collect())
+        let changed = secrets::changed(&inputs.cluster.compiled, inputs.context)?;
+        if changed.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let returning = secrets::returning(&inputs.cluster.compiled, inputs.context)?;
+        Ok(changed.keys().map(|name| edits::of_secret(name, returning.contains_key(name))).collect())
     }
 
     fn plan<'a>(
@@ -49,7 +56,7 @@ impl Resource for State {
             if !away.is_empty() {
                 context.reporter.notice(&format!("Away until the agent returns, or until `muster node back`: {away}."));
             }
-            changes.extend(changed_secrets.iter().map(|name| edits::of_secret(name)));
+            changes.extend(changed_secrets);
         }
         Ok(ResourcePlan::of(changes).with_orders(Saving { compiled, extent, context }))
     }
@@ -70,7 +77,8 @@ impl Resource for State {
             status.conditions.extend(condition(&versions, &inputs.opened.nodes().await?));
         }
         status.conditions.extend(outdated::condition(&pki)?);
-        status.conditions.extend(backup_log::condition(&inputs.context.documents())?);
+        let authority = inputs.opened.authority.as_deref();
+        status.conditions.extend(backup_log::condition(inputs.cluster, authority, inputs.context)?);
         Ok(())
     }
 }

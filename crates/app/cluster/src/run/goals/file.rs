@@ -16,7 +16,7 @@ use muster_store::ClusterRecord;
 
 use super::{Finished, skipped};
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files, secrets};
+use crate::file::{ClusterFile, origin, saved_files, secrets};
 use crate::hosts;
 use crate::remove::remove_unrecorded_folder;
 use crate::resources;
@@ -232,6 +232,8 @@ impl FilePlan<'_> {
         let Self { mut prepared, services, cluster, applied, resources, version, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
+        Box::pin(runner.engine.begin_run(&prepared, version.number(), origin::author(context))).await?;
+
         let pki = context.pki(&opened.name);
         let before = opened.store.nodes(&opened.name).await?;
         let earlier = backlog::read(&pki, &before)?;

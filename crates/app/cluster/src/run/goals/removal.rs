@@ -92,7 +92,7 @@ impl RemovalPlan<'_> {
     pub(in crate::run) fn findings(&self) -> Findings<'_> {
         Findings {
             plan: Some(&self.plan),
-            newer_owner: self.newer_owner,
+            newer_owner: self.newer_owner.clone(),
             unknown_hosts: &self.unknown_hosts,
             has_expired: self.has_expired,
             is_expiry_unconfirmed: self.is_expiry_unconfirmed,

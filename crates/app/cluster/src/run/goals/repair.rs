@@ -6,7 +6,7 @@ use muster_engine::{Engine, EngineError, Overrides, Prepared};
 
 use super::Finished;
 use crate::context::Context;
-use crate::file::ClusterFile;
+use crate::file::{ClusterFile, origin};
 use crate::run::guards::Findings;
 use crate::run::runner::Runner;
 use crate::run::services::{self, ServicePlan};
@@ -73,6 +73,7 @@ impl RepairPlan<'_> {
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
         let ClusterFile { compiled, opened } = self.goal.cluster;
         let context = runner.context;
+        Box::pin(runner.engine.begin_run(&self.prepared, self.history.index.current, origin::author(context))).await?;
         if self.goal.has_new_files {
             outdated::clear(&context.pki(&opened.name))?;
         }

@@ -280,7 +280,7 @@ fn ownership(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
     if matches!(facts.purpose, Purpose::Direct(goal) if !goal.needs_ownership()) {
         return Ok(());
     }
-    facts.findings.newer_owner.map_or(Ok(()), |owner| Err(Refusal::NewerOwner(owner.error(facts.cluster))))
+    facts.findings.newer_owner.clone().map_or(Ok(()), |owner| Err(Refusal::NewerOwner(owner.error(facts.cluster))))
 }
 
 /// A removal deletes the keys, without which nobody could stop the agents on such hosts.

@@ -151,7 +151,9 @@ impl Case {
     }
 
     fn taken_over(&mut self) -> &mut Self {
-        self.with(|case| case.findings.newer_owner = Some(NewerOwner { held: Generation(1), newest: Generation(2) }))
+        self.with(|case| {
+            case.findings.newer_owner = Some(NewerOwner::Generation { held: Generation(1), newest: Generation(2) })
+        })
     }
 
     fn reviewed(&mut self) -> &mut Self {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use muster_app::error::Failure;
+use muster_engine::lineage;
 use muster_sql::Server;
 use muster_store::{ClusterRecord, Documents, Expiry, Store, StoreError};
 
@@ -153,6 +154,8 @@ pub async fn check(store: &dyn Store, context: &Context) -> Result<(), Failure> 
                 outdated::set(&pki, Some(Outdated::Possibly))?;
             }
             muster_store_sql::skip_generations(&server, &cluster.name, skipped)?;
+            // Nodes may have seen runs that the database has lost.
+            lineage::accept_up_to(store, &cluster.name, store.generation(&cluster.name).await?)?;
         }
         context.reporter.problem(
             "the database was restored or has failed over, and may lack recent changes: no cluster is repaired, scaled or expired",

@@ -94,6 +94,14 @@ impl Index {
         std::iter::successors(newest, |version| self.get(version.base)).take(self.versions.len())
     }
 
+    /// The versions that have made a new value of this secret the current one, newest first.
+    pub(super) fn changes_of_secret<'a>(&'a self, name: &'a String) -> impl Iterator<Item = &'a Version> {
+        self.versions.iter().rev().filter(move |version| {
+            let has_successor = self.versions.iter().any(|later| later.base == version.number);
+            version.secrets.contains(name) && (version.number == self.current || has_successor || version.is_good())
+        })
+    }
+
     /// The version to which `rollback` returns by default. Repeated rollbacks go further back, but an unsuccessful one
     /// is tried again.
     pub fn rollback_target(&self) -> Option<&Version> {
@@ -138,7 +146,10 @@ impl Index {
     /// Drops the oldest versions beyond the limits, and returns their numbers.
     pub(super) fn trim(&mut self) -> Vec<u64> {
         let target = self.rollback_target().map_or(0, |target| target.number);
-        let needed = [self.current, self.latest_number(), target];
+        let mut needed = vec![self.current, self.latest_number(), target];
+        // A plan with a former value of a secret names the version that has replaced it.
+        let secrets = self.versions.iter().flat_map(|version| &version.secrets);
+        needed.extend(secrets.filter_map(|name| Some(self.changes_of_secret(name).next()?.number)));
         let mut dropped = Vec::new();
         while self.versions.len() > VERSIONS_MAX || self.versions.iter().map(|it| it.bytes).sum::<usize>() > BYTES_MAX {
             let Some(at) = self.versions.iter().position(|version| !needed.contains(&version.number)) else { break };

@@ -2,31 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::LazyLock;
 
 use muster_doc::{Node, SourceMap, Tree};
 use muster_engine::Redactor;
-use regex::Regex;
+use muster_engine::literal_secrets::{MARK, has_private_key, mask, names_secret};
 
 use crate::file::bundle::{MAIN, NamedFiles};
 
-const MARK: &str = "<secret>";
 const READABLE_BY_ALL: u32 = 0o004;
-/// Parts of the names of secret settings.
-const WORDS: &str = r"passw|passphrase|secret|token|credential|bearer|(?:api|access|private)[_-]?key|[_-]key\b|(?:\b|_)(?:pass|pwd|psk)\b";
-
-static NAME: LazyLock<Regex> = LazyLock::new(|| regex(&format!("(?i){WORDS}")));
-/// Each expression matches a secret, after the text of its first group.
-static VALUES: LazyLock<[Regex; 6]> = LazyLock::new(|| {
-    [
-        regex(&format!(r#"(?i)((?:{WORDS})[\w-]*["']?[ \t=:,>]+)[^\s=:].*"#)),
-        regex(r"((?:mysql|mariadb).*?\s-p)\S+"),
-        regex(r"(\s(?:-u|--user)[ =]?[^\s:]+:)\S+"),
-        regex(r"(://[^/\s:@]*:)[^/\s]+@"),
-        regex(r"()\$\w{1,8}\$[\w./$=,+]{16,}"),
-        regex(r"()[^\s].*\|\s*chpasswd"),
-    ]
-});
 
 pub(super) struct Masking {
     redactor: Redactor,
@@ -71,8 +54,8 @@ impl Masking {
         }
 
         let text = std::str::from_utf8(content).ok().filter(|text| !text.contains('\0')).ok_or("not UTF-8 text")?;
-        let has_secret_column = has_extension(name, &["csv", "tsv"]) && NAME.is_match(text);
-        if has_secret_column || NAME.is_match(file_name(name)) || has_private_key(text) {
+        let has_secret_column = has_extension(name, &["csv", "tsv"]) && names_secret(text);
+        if has_secret_column || names_secret(file_name(name)) || has_private_key(text) {
             return Err("may contain a secret");
         }
         Ok(self.mask_text(text))
@@ -87,7 +70,7 @@ impl Masking {
             Node::Seq(items) => {
                 let mut follows_option = false;
                 for item in items {
-                    let is_option = item.as_str().is_some_and(|word| word.starts_with('-') && NAME.is_match(word));
+                    let is_option = item.as_str().is_some_and(|word| word.starts_with('-') && names_secret(word));
                     if std::mem::replace(&mut follows_option, is_option) {
                         *item = Tree::text(MARK, item.span);
                     }
@@ -98,7 +81,7 @@ impl Masking {
                 let are_variables = key == "vars";
                 for (key, value) in entries {
                     let is_private_variable = are_variables && self.private_words.contains(key.text.as_str());
-                    if NAME.is_match(&key.text) || is_private_variable || (is_private && key.text == "content") {
+                    if names_secret(&key.text) || is_private_variable || (is_private && key.text == "content") {
                         hide_values(value);
                     } else {
                         self.mask_tree(&key.text, value);
@@ -109,9 +92,7 @@ impl Masking {
     }
 
     fn mask_text(&self, text: &str) -> String {
-        let replacement = format!("${{1}}{MARK}");
-        let mask = |text: String, value: &Regex| value.replace_all(&text, replacement.as_str()).into_owned();
-        VALUES.iter().fold(self.redactor.cleaned(text), mask)
+        mask(&self.redactor.cleaned(text))
     }
 }
 
@@ -157,20 +138,12 @@ fn has_private_mode(entry: &Tree) -> bool {
     !u32::from_str_radix(mode.trim_start_matches("0o"), 8).is_ok_and(|mode| mode & READABLE_BY_ALL != 0)
 }
 
-fn has_private_key(text: &str) -> bool {
-    text.contains("PRIVATE KEY")
-}
-
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
     Path::new(name).extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
 }
 
 fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
-}
-
-fn regex(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("the expression is valid")
 }
 
 #[cfg(test)]

@@ -85,6 +85,11 @@ impl VersionPlan {
         Ok(prepared.with_changes(changes))
     }
 
+    /// The version that the run applies.
+    pub(crate) fn number(&self) -> u64 {
+        self.target.as_ref().map_or(self.history.index.current, |target| target.version.number)
+    }
+
     /// Whether the run uses the former version, because the latest one is not applied.
     pub(crate) fn keeps_former(&self) -> bool {
         self.target.is_none() && self.history.index.keeps_former()
@@ -259,7 +264,11 @@ impl Target {
     fn undone(&self, history: &History, compiled: &Compiled, context: &Context) -> Result<Vec<Undone>, Failure> {
         let file = Path::new(&compiled.path);
         let has_commit = |version: &Version| !origin::lacks_commit(file, version.commit.as_deref(), context);
-        undo::find(history, &self.version, &self.bundle, has_commit)
+        let returning =
+            if self.version.secrets.is_empty() { BTreeMap::new() } else { secrets::returning(compiled, context)? };
+        let mut undone = undo::find(history, &self.version, &self.bundle, has_commit)?;
+        undo::add_for_secrets(&mut undone, &history.index, &self.version, &returning);
+        Ok(undone)
     }
 
     fn add_to(&self, index: &mut Index, result: VersionResult) {

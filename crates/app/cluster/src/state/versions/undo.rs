@@ -1,4 +1,4 @@
-//! Finds the versions of other authors that a file takes back, as a checkout from before them does.
+//! Finds the versions of other authors that a file or its secrets take back, as a checkout from before them does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::history::History;
-use super::index::Version;
+use super::index::{Index, Version};
 use super::masking::parse_yaml;
 use crate::context::Context;
 use crate::file::bundle::{Bundle, NamedFiles};
@@ -102,6 +102,27 @@ pub(super) fn find(
     Ok(undone.into_iter().map(Undone::of).collect())
 }
 
+/// Adds the versions whose values of secrets `new` replaces by earlier ones. `returning` has the secrets that get a
+/// former value, each with the number of values that it has had since.
+pub(super) fn add_for_secrets(
+    undone: &mut Vec<Undone>,
+    index: &Index,
+    new: &Version,
+    returning: &BTreeMap<String, usize>,
+) {
+    // The values of an unfinished rollout are on some nodes, but are not the stored ones yet.
+    let unfinished = index.ancestry().take_while(|version| version.number > index.current);
+    let lacks_value = |version: &&Version| version.secrets.iter().any(|name| !new.secrets.contains(name));
+    let mut versions: Vec<&Version> = unfinished.filter(lacks_value).collect();
+    for (name, count) in returning {
+        versions.extend(index.changes_of_secret(name).take(*count));
+    }
+
+    undone.extend(versions.into_iter().filter(|version| version.author != new.author).map(Undone::of));
+    undone.sort_by_key(|it| std::cmp::Reverse(it.number));
+    undone.dedup();
+}
+
 /// What a version has changed, as far as that is still in force.
 struct Change {
     added: Settings,
@@ -176,6 +197,28 @@ fn add_lines(settings: &mut Settings, place: &str, content: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_former_value_undoes_the_versions_of_others_that_have_replaced_it() {
+        let version = |number: u64, author: &str, secret: &str| Version {
+            number,
+            base: number - 1,
+            author: Some(author.to_owned()),
+            secrets: vec![secret.to_owned()],
+            ..Version::default()
+        };
+        let versions = vec![version(1, "ann", "db"), version(2, "bob", "db"), version(3, "ann", "mail")];
+        let undone = |current, values_since: Option<usize>| {
+            let index = Index { versions: versions.clone(), current, ..Index::default() };
+            let returning = values_since.map(|count| ("db".to_owned(), count)).into_iter().collect();
+            let mut undone = Vec::new();
+            add_for_secrets(&mut undone, &index, &version(4, "bob", "db"), &returning);
+            undone.iter().map(|it| it.number).collect::<Vec<_>>()
+        };
+        assert!(undone(3, None).is_empty() && undone(3, Some(1)).is_empty());
+        assert_eq!(undone(3, Some(2)), [1]);
+        assert_eq!(undone(2, None), [3]);
+    }
 
     #[test]
     fn an_older_file_undoes_a_change_also_with_edits_of_its_own() {

@@ -1,6 +1,7 @@
 //! Accepts requests to apply a document: parses it, stops the previous document, and starts the new one.
 
 mod follow;
+mod lineage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +85,9 @@ impl Applier {
         let shared = &self.shared;
         let _turn = shared.orders.lock().await;
         self.check(request.generation)?;
+        if let Some(lineage) = &request.lineage {
+            self.accept_lineage(lineage, request.generation)?;
+        }
         shared.check_trial(&request)?;
         let is_on_trial = request.is_on_trial;
         let generation = request.generation;

@@ -115,6 +115,7 @@ fn request(generation: u64, document: &str) -> ApplyRequest {
         is_on_trial: false,
         withholds_access: false,
         offered_sources: Vec::new(),
+        lineage: None,
         reload: false,
         origins: muster_api::Origins { irreversible: Some([].into()), ..muster_api::Origins::default() },
         generation: Generation(generation),

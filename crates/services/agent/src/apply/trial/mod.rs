@@ -153,6 +153,7 @@ impl Shared {
             is_on_trial: false,
             withholds_access: true,
             offered_sources: Vec::new(),
+            lineage: None,
         };
         Ok(Some(Configuration { request, done: facts.done.into_values().collect() }))
     }

@@ -3,6 +3,7 @@
 pub(super) mod addresses;
 mod certificates;
 mod data;
+pub(super) mod derived;
 pub(crate) mod dry;
 pub(crate) mod earlier_rules;
 pub(crate) mod early;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 use muster_api::{Check, CheckKind, MysqlLogin, Origins};
 use muster_doc::read::Findings;
-use muster_doc::template::{Prepared, Value};
+use muster_doc::template::{Prepared, Value, recording};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
 use muster_recipe::System;
 use muster_spec::{HealthSpec, MysqlDatabase, OutsideSpec, read_health};
@@ -55,11 +56,12 @@ pub struct NodeConfig {
 }
 
 /// The values for templates of health checks.
-struct CheckScopes {
+struct CheckScopes<'a> {
     /// Without secrets.
     plain: Value,
     /// For database logins.
     logins: Value,
+    view: &'a ClusterView,
 }
 
 impl Compiled {
@@ -146,7 +148,7 @@ impl Compiled {
         let mut user_lists = Vec::new();
         let mut units = data::Units::started(&origins);
         let render = |part: &Part| {
-            let trees = self.render_part(part, &scopes[part.recipe])?;
+            let trees = self.noting_derived(view, || self.render_part(part, &scopes[part.recipe]))?;
             for tree in &trees {
                 origins::add_part(&mut origins, group, part, tree);
                 units.add_part(group, part, tree);
@@ -167,7 +169,7 @@ impl Compiled {
             // No secrets, since checks are shown to users, and commands are visible in process lists.
             let plain = Value::from_object(scope(at).without_secrets());
             let (mut own, own_outside) =
-                self.checks(recipe, &unit_checks[at], &CheckScopes { plain, logins }, &mut out);
+                self.checks(recipe, &unit_checks[at], &CheckScopes { plain, logins, view }, &mut out);
             own.retain(|check| !checks.iter().any(|known| known.kind == check.kind));
             checks.append(&mut own);
             outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
@@ -177,6 +179,16 @@ impl Compiled {
             return Err(out);
         }
         Ok(NodeConfig { config, checks, user_data: None, outside, warnings: out, origins })
+    }
+
+    /// Runs a rendering, and hides what it computes from secrets from now on.
+    fn noting_derived<T>(&self, view: &ClusterView, render: impl Fn() -> T) -> T {
+        let Some(derived) = &self.derived else { return render() };
+        let (result, inserted) = recording::record(&render);
+        let is_public =
+            |text: &str| view.node(text).is_some() || self.sources.iter().any(|(_, source)| source.contains(text));
+        derived.examine(inserted, is_public, || drop(noting(&render)));
+        result
     }
 
     /// `recipe`: a position in the group's list of recipes.
@@ -201,7 +213,9 @@ impl Compiled {
         let plain = scope.clone().without_secrets();
         let (templates, sources) = (Arc::clone(&self.templates), self.sources.clone());
         let render = move |template: &Prepared, named_values| {
-            templates.render(template, &Value::from_object(Scope { named_values, ..plain.clone() }), &sources)
+            let scope = Value::from_object(Scope { named_values, ..plain.clone() });
+            // They are computed only once, so a comparison of two renderings must not see what they insert.
+            recording::record(|| templates.render(template, &scope, &sources)).0
         };
         let values = NamedValues::on_demand(&group.recipes[recipe].named_values, Arc::new(render));
         Scope { named_values: Value::from_object(values), ..scope }
@@ -260,14 +274,14 @@ impl Compiled {
         &self,
         recipe: &PreparedRecipe,
         units: &[CheckKind],
-        scopes: &CheckScopes,
+        scopes: &CheckScopes<'_>,
         out: &mut Vec<Diagnostic>,
     ) -> (Vec<Check>, Option<ExternalChecks>) {
         let render = |prepared: &Prepared, scope| self.templates.render(prepared, scope, &self.sources);
         let health = match &recipe.health {
             None => HealthSpec::default(),
             Some(prepared) => match render(prepared, &scopes.plain).and_then(|tree| match &recipe.logins {
-                Some(logins) => Ok(tree.merged(&render(logins, &scopes.logins)?)),
+                Some(logins) => Ok(tree.merged(&self.noting_derived(scopes.view, || render(logins, &scopes.logins))?)),
                 None => Ok(tree),
             }) {
                 Ok(tree) => {

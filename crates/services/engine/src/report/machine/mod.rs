@@ -11,7 +11,6 @@ use muster_api::{Condition, HealthState, VolumeStatus};
 use muster_types::{NodeName, ResourceKind, SignedDuration, Timestamp};
 use serde::Deserialize as _;
 
-use crate::redact::Redactor;
 use crate::resources::resource::HealthInputs;
 use wording::Subject;
 
@@ -45,7 +44,7 @@ pub(super) fn conditions(
 
     if !conditions.is_empty() {
         // The source of a mount may contain a password.
-        let redactor = Redactor::new(inputs.config.redact.clone());
+        let redactor = inputs.config.redactor.clone();
         for condition in &mut conditions {
             redactor.clean(&mut condition.cause);
             redactor.clean(&mut condition.remedy);

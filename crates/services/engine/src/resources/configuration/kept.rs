@@ -11,7 +11,7 @@ use crate::agents::link::Replies;
 use crate::inspect::facts::{agents, query_agents};
 use crate::inspect::observe::observe;
 use crate::planning::prepared::Prepared;
-use crate::{Engine, EngineConfig, EngineError, Redactor};
+use crate::{Engine, EngineConfig, EngineError};
 
 impl Engine {
     /// What these nodes keep, and those of them that do not answer.
@@ -98,7 +98,7 @@ fn grouped<'a>(config: &EngineConfig, lists: impl IntoIterator<Item = (&'a NodeN
             grouped.entry(kept).or_default().push(node.clone());
         }
     }
-    let redactor = Redactor::new(config.redact.clone());
+    let redactor = config.redactor.clone();
     let item = |(Kept { item, recipe, reason, .. }, nodes)| KeptItem {
         item,
         nodes,

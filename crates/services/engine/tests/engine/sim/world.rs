@@ -142,7 +142,7 @@ impl SimWorld {
             clock: Arc::new(clock),
             policy,
             drain: Drain::AsDeclared,
-            redact: Vec::new(),
+            redactor: muster_engine::Redactor::default(),
         });
         SimProcess { engine, life, store, events }
     }

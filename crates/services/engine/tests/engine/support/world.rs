@@ -102,7 +102,7 @@ impl World {
             clock: Arc::new(muster_engine::SystemClock),
             policy: Policy::default(),
             drain: muster_engine::Drain::AsDeclared,
-            redact: Vec::new(),
+            redactor: muster_engine::Redactor::default(),
         };
         adjust(&mut config);
         Process { engine: Engine::new(config), events }

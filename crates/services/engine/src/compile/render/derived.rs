@@ -1,0 +1,131 @@
+//! Finds the texts that templates compute from secrets: those that change when the template is rendered with other secrets.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use muster_doc::template::{Value, recording};
+use muster_pki::{RecipeAuthority, SecretForm, SecretShape, ssh_public_key};
+use muster_types::Redacted;
+use parking_lot::Mutex;
+use regex::Regex;
+
+use crate::redact::{BYTES_MIN, MARK, Redactor};
+
+/// What ends a word in addresses and in files of settings.
+const SEPARATORS: &str = "\"'=,;:@&?()[]{}<>";
+
+/// What lies between the parts of a text that may be secret: line breaks, hidden secrets, certificates and public keys.
+static PUBLIC: LazyLock<Regex> = LazyLock::new(|| {
+    let certificate = "-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----";
+    Regex::new(&format!("\n|{MARK}|{certificate}|AAAA[BC]3NzaC1[A-Za-z0-9+/=]+")).expect("the expression is valid")
+});
+
+thread_local! {
+    /// Whether the rendering on this thread gets other values in place of secrets.
+    static IS_PROBE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Adds the derived texts of renderings to a redactor.
+pub(in crate::compile) struct DerivedSecrets {
+    pub(in crate::compile) redactor: Redactor,
+    /// The inserted texts that need no further comparison.
+    examined: Mutex<BTreeSet<String>>,
+}
+
+/// Templates get all secrets through this: one text, or a mapping of them.
+pub(in crate::compile) fn use_secret(value: Value) -> Value {
+    recording::start();
+    if !IS_PROBE.get() {
+        return value;
+    }
+    if let Some(text) = value.as_str() {
+        return Value::from(other_value(text));
+    }
+    let names = value.try_iter().into_iter().flatten();
+    Value::from_pairs(names.map(|name| (name.to_string(), use_secret(value.get_item(&name).unwrap_or_default()))))
+}
+
+impl DerivedSecrets {
+    pub(in crate::compile) fn new(redactor: Redactor) -> Self {
+        Self { redactor, examined: Mutex::default() }
+    }
+
+    /// Compares the texts that a rendering has `inserted` with those of `render_again`. If that fails with the other
+    /// secrets, it inserts less, and so more counts as derived; `is_public` limits this.
+    pub(super) fn examine(
+        &self,
+        mut inserted: BTreeSet<String>,
+        is_public: impl Fn(&str) -> bool,
+        render_again: impl FnOnce(),
+    ) {
+        inserted.retain(|text| text.len() >= BYTES_MIN && self.examined.lock().insert(text.clone()));
+        let mut suspects = BTreeSet::new();
+        for text in inserted.iter().map(|text| self.redactor.cleaned(text)) {
+            let decoded = decoded(&text).map(|text| self.redactor.cleaned(&text));
+            suspects.extend(decoded.iter().chain([&text]).flat_map(|text| parts(text)).map(str::to_owned));
+        }
+        suspects.retain(|part| part.parse::<IpAddr>().is_err() && !is_public(part));
+        if suspects.is_empty() {
+            return;
+        }
+
+        IS_PROBE.set(true);
+        let ((), mut others) = recording::record(render_again);
+        IS_PROBE.set(false);
+        others.extend(others.iter().filter_map(|text| decoded(text)).collect::<Vec<_>>());
+        suspects.retain(|part| !others.iter().any(|other| other.contains(part.as_str())));
+        self.redactor.add_derived(suspects.into_iter().map(Redacted::new).collect());
+    }
+}
+
+impl fmt::Debug for DerivedSecrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DerivedSecrets").finish_non_exhaustive()
+    }
+}
+
+/// The lines of a text, and their words, since a program may print only the password of an address.
+fn parts(text: &str) -> Vec<&str> {
+    let is_separator = |letter: char| letter.is_whitespace() || SEPARATORS.contains(letter);
+    // The names of settings in a secret that is a whole document occur elsewhere too.
+    let is_name = |word: &str| word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_' | b'-'));
+    let mut parts = Vec::new();
+    for line in PUBLIC.split(text).map(str::trim).filter(|line| !line.starts_with("-----")) {
+        parts.push(line);
+        parts.extend(line.split(is_separator).filter(|word| !is_name(word)));
+    }
+    parts.retain(|part| part.len() >= BYTES_MIN);
+    parts
+}
+
+/// Nodes decode files and scripts that are sent as base64.
+fn decoded(text: &str) -> Option<String> {
+    String::from_utf8(STANDARD.decode(text).ok()?).ok()
+}
+
+/// A value that differs in all letters and digits, but has the same format, so that filters still accept it.
+fn other_value(secret: &str) -> String {
+    let key = |form| SecretShape { bytes: 32, form }.placeholder();
+    if ssh_public_key(secret).is_some() {
+        return key(SecretForm::SshKey);
+    }
+    if RecipeAuthority::parse(secret).is_some() {
+        return key(SecretForm::Authority);
+    }
+
+    let next = |letter: char| match letter {
+        '9' => '0',
+        'f' => 'a',
+        'F' => 'A',
+        'z' => 'g',
+        'Z' => 'G',
+        _ if letter.is_alphanumeric() => char::from_u32(u32::from(letter) + 1).unwrap_or('x'),
+        _ => letter,
+    };
+    secret.chars().map(next).collect()
+}
