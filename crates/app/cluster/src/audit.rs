@@ -19,6 +19,7 @@ use regex::Regex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::agents::rotation::holders;
 use crate::context::Context;
 
 const ORDERS: &str = "audit/orders";
@@ -110,6 +111,9 @@ pub async fn record<T: HasStatus>(
     let warn = |failure: &Failure| {
         context.reporter.warning(&format!("the audit log could not be written: {}", failure.message()));
     };
+    if let Some(cluster) = &cluster {
+        holders::note_user(cluster, context).await;
+    }
     let begun = OpenAction::write(context, cluster, order).inspect_err(warn).ok();
     let result = work().await;
     let status = result.as_ref().map_or_else(Failure::status, T::status);

@@ -8,6 +8,7 @@ use muster_transport::ControllerClient;
 use muster_types::ClusterName;
 use serde::de::IgnoredAny;
 
+use crate::agents::rotation::holders;
 use crate::context::Context;
 use crate::controller_dir::{ControllerDir, HOLDER};
 use crate::state::rollback;
@@ -23,6 +24,8 @@ pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> 
         (Ok(()), Some(wait)) => wait.finish()?,
         (result, _) => result?,
     }
+
+    holders::note_user(cluster, context).await;
 
     // From now on, a database that goes back in time also loses the lease.
     check_database(context).await

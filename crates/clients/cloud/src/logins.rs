@@ -215,6 +215,10 @@ impl LoginKey for Logins {
         Ok(format!("set -- {ACCOUNT} {key} {ends_sessions}\n{REPLACE_KEY}"))
     }
 
+    fn public_line(&self) -> Result<Option<String>> {
+        Ok(self.documents.text(PUBLIC_KEY)?)
+    }
+
     fn forget_former_keys(&self) -> Result<()> {
         Ok(self.documents.remove(FORMER_KEYS)?)
     }

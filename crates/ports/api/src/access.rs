@@ -10,6 +10,8 @@ use crate::{AgentRoute, OwnerLogin};
 /// Changes nothing.
 pub const FIND_ACCESS: AgentRoute<Credentials, FoundAccess> =
     AgentRoute::post("the access of a person", "/v1/access/find");
+/// Changes nothing. Agents have it since version 0.5.
+pub const LIST_KEYS: AgentRoute<KeySearch, NodeKeys> = AgentRoute::post("the keys of all accounts", "/v1/access/keys");
 pub const ENDED_ACCESS: AgentRoute<(), NodeEndings> = AgentRoute::get("the access that has ended", "/v1/access/ended");
 /// Can be repeated.
 pub const END_ACCESS: AgentRoute<EndAccess, NodeEndings> = AgentRoute::post("the end of access", "/v1/access/ended");
@@ -26,8 +28,14 @@ pub struct Credentials {
     pub account: Option<String>,
     /// Whether the logins of web servers with that name are somebody else's.
     pub spares_logins: bool,
-    /// Public keys of SSH, in base64.
+    /// Public keys of SSH, in base64. They leave all accounts.
     pub keys: BTreeSet<String>,
+    /// Keys that leave only the person's own account, since nobody is known to own them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub keys_of_account: BTreeSet<String>,
+    /// The other accounts in which `keys` were found. A node may not find those of a directory by itself.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shared_accounts: BTreeSet<String>,
     /// The names in the person's certificates for SSH.
     pub certificates: BTreeSet<String>,
     /// The names of the person's tokens. Nodes only keep them, for a state that is restored.
@@ -37,6 +45,7 @@ pub struct Credentials {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct FoundAccess {
     pub account: Option<AccountState>,
+    /// The known keys, those with the person's name as a comment, and those of the account. They need not be the person's.
     pub keys: Vec<FoundKey>,
     /// Keys in the person's account whose comments name other people.
     pub keys_of_others: Vec<FoundKey>,
@@ -52,6 +61,26 @@ pub struct FoundAccess {
     #[serde(default)]
     pub jobs: Vec<String>,
     /// What could not be examined.
+    pub problems: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct KeySearch {
+    /// Accounts to search even if their directory does not list them.
+    pub accounts: BTreeSet<String>,
+}
+
+/// The SSH keys that log in to a node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct NodeKeys {
+    pub keys: Vec<FoundKey>,
+    /// The accounts that were searched.
+    pub accounts: BTreeMap<String, AccountState>,
+    /// The programs from which sshd also takes keys.
+    pub key_commands: BTreeSet<String>,
+    /// Where further keys may be, for people.
+    pub gaps: Vec<String>,
+    /// The files that should be readable, and are not.
     pub problems: Vec<String>,
 }
 
@@ -75,6 +104,9 @@ pub struct FoundKey {
     /// As `ssh-keygen -l` prints it.
     pub fingerprint: String,
     pub comment: String,
+    /// Its line admits the certificates that it signs.
+    #[serde(default)]
+    pub is_authority: bool,
 }
 
 /// A connection to sshd.
@@ -84,6 +116,9 @@ pub struct Session {
     pub process: i32,
     /// False if no log says who has opened it.
     pub is_attributed: bool,
+    /// The log has its log-in, though perhaps without a key.
+    #[serde(default)]
+    pub is_logged: bool,
 }
 
 /// The last decision about each person, by name.
@@ -112,6 +147,13 @@ pub struct NodeEndings {
     pub endings: Endings,
     /// Why some of that access has not ended.
     pub problems: Vec<String>,
+}
+
+impl FoundKey {
+    /// The user in its comment, which `ssh-keygen` writes as `USER@HOST`.
+    pub fn named_user(&self) -> &str {
+        self.comment.split('@').next().unwrap_or_default()
+    }
 }
 
 impl Endings {

@@ -150,6 +150,9 @@ pub trait LoginKey: Send + Sync {
     /// machine accept only the new one. With `ends_sessions`, its first run may close the caller's own connection.
     async fn replace_key(&self, rotation: &str, ends_sessions: bool) -> Result<String, ProviderError>;
 
+    /// The line of `authorized_keys` for the current key, if there is one.
+    fn public_line(&self) -> Result<Option<String>, ProviderError>;
+
     /// When all machines have run that script.
     fn forget_former_keys(&self) -> Result<(), ProviderError>;
 }

@@ -3,6 +3,7 @@
 //! An `Authority` keeps the stage at which it was opened.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
 use muster_store::{Documents, Write};
@@ -65,6 +66,17 @@ impl Stored {
 impl Authority {
     pub fn rotation(&self) -> Option<&Rotation> {
         self.rotation.open.as_ref()
+    }
+
+    /// The numbers of the keys that nodes accept, unless they have missed a rotation. The first key has the number 0.
+    pub fn accepted_keys(documents: &Documents) -> Result<RangeInclusive<usize>, PkiError> {
+        let stored = Stored::read(documents)?;
+        let signing = stored.former.len();
+        Ok(match stored.open.map(|rotation| rotation.stage) {
+            None => signing..=signing,
+            Some(RotationStage::Prepared) => signing..=signing + 1,
+            Some(RotationStage::Switched) => signing.saturating_sub(1)..=signing,
+        })
     }
 
     /// The certificate with which the cluster was created. The tags of its machines are derived from it.

@@ -41,6 +41,7 @@ pub fn failed(error: OperatorError) -> Failure {
         OperatorError::Known(name) => format!("remove the existing operator first: `muster operator rm {name}`"),
         OperatorError::Unknown(_) => "`muster operator ls` lists the operators".to_owned(),
         OperatorError::Damaged => "use the version that wrote it, or restore the state from a backup".to_owned(),
+        OperatorError::Store(error) => error.hint().unwrap_or_default().to_owned(),
         _ => String::new(),
     };
     let status = match &error {

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::OwnerLogin;
-use muster_api::access::{AccountState, Credentials, FIND_ACCESS, FoundAccess, FoundKey};
+use muster_api::access::{
+    AccountState, Credentials, Endings, FIND_ACCESS, FoundAccess, FoundKey, KeySearch, LIST_KEYS, NodeKeys,
+};
 use muster_app::error::Failure;
 use muster_cluster::agents::on_each;
+use muster_cluster::agents::rotation::holders::{self, Holder};
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
@@ -23,6 +26,11 @@ pub(super) struct ClusterAccess {
     /// Those that answer.
     records: Vec<NodeRecord>,
     found: BTreeMap<NodeName, FoundAccess>,
+    /// Lacks the nodes whose agents are older than version 0.5.
+    pub(super) listed: BTreeMap<NodeName, NodeKeys>,
+    /// Those before this command.
+    pub(super) endings: Endings,
+    pub(super) holders: Vec<Holder>,
     silent: Vec<(NodeName, String)>,
     profiles: Vec<String>,
     /// Sessions that are closed although they may be somebody else's.
@@ -35,8 +43,34 @@ impl ClusterAccess {
         opened.authority()?;
         learning::learn_endings(&opened, |_| true, context).await?;
         let (file, records) = (saved_files::look(record, context).await, opened.nodes().await?);
-        let (found, silent, profiles, sessions) = Default::default();
-        Ok(Self { opened, file, records, found, silent, profiles, sessions })
+        let endings = endings::read(&context.pki(&record.name))?;
+        let holders = holders::list(&opened, context).await?;
+        let (found, listed, silent, profiles, sessions) = Default::default();
+        Ok(Self { opened, file, records, found, listed, endings, holders, silent, profiles, sessions })
+    }
+
+    pub(super) async fn list_keys(&mut self, mut search: KeySearch) -> Result<(), Failure> {
+        for person in self.endings.in_force() {
+            search.accounts.extend(person.shared_accounts.iter().chain(&person.account).cloned());
+        }
+        let (links, search) = (self.opened.links()?, &search);
+        let mut answering = BTreeSet::new();
+        for (record, answer) in
+            on_each(&links, &self.records, |_, link| async move { link.ask(&LIST_KEYS, search).await }).await
+        {
+            match answer {
+                Ok(listed) => drop(self.listed.insert(record.name.clone(), listed)),
+                Err(error) if error.is_refused("not_found") => {}
+                Err(error) => {
+                    self.silent.push((record.name.clone(), endings::explain(&error)));
+                    continue;
+                }
+            }
+            answering.insert(record.name.clone());
+        }
+        self.records.retain(|record| answering.contains(&record.name));
+        self.found.retain(|node, _| answering.contains(node));
+        Ok(())
     }
 
     pub(super) async fn ask(&mut self, person: &Credentials) -> Result<(), Failure> {
@@ -54,8 +88,55 @@ impl ClusterAccess {
         Ok(())
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &FoundKey> {
-        self.found.values().flat_map(|found| &found.keys)
+    /// Older agents tell only those that concern the person for whom they were asked.
+    pub(super) fn keys(&self) -> impl Iterator<Item = (&NodeName, &FoundKey)> {
+        let listed = self.listed.iter().map(|(node, listed)| (node, &listed.keys));
+        let found = self.found.iter().filter(|(node, _)| !self.listed.contains_key(*node));
+        let found = found.flat_map(|(node, found)| [(node, &found.keys), (node, &found.keys_of_others)]);
+        listed.chain(found).flat_map(|(node, keys)| keys.iter().map(move |key| (node, key)))
+    }
+
+    /// The other people whom comments in the person's account name.
+    pub(super) fn others_named(&self) -> impl Iterator<Item = &str> {
+        self.found.values().flat_map(|found| &found.keys_of_others).map(FoundKey::named_user)
+    }
+
+    pub(super) fn has_listed_all(&self) -> bool {
+        self.silent.is_empty() && self.records.len() == self.listed.len()
+    }
+
+    pub(super) fn account_on(&self, node: &NodeName, account: &str) -> Option<AccountState> {
+        self.listed.get(node)?.accounts.get(account).copied()
+    }
+
+    /// Names the places where further keys may be.
+    pub(super) fn add_gaps(&self, report: &mut AccessReport) {
+        for NodeRecord { name: node, .. } in &self.records {
+            let mut add = |name: &str, detail: &str| {
+                AccessItem::new("key", name, detail).of(&self.opened.name).add_to(&mut report.remaining, node);
+            };
+            let listed = self.listed.get(node);
+            let of_older = self.found.get(node).map(|found| &found.key_commands);
+            for program in listed.map(|listed| &listed.key_commands).or(of_older).into_iter().flatten() {
+                add(program, "sshd also takes keys from this program; remove them at its source");
+            }
+            for gap in listed.iter().flat_map(|listed| &listed.gaps) {
+                add("not searched", gap);
+            }
+            if listed.is_none() {
+                add("not searched", "the agent is too old to list all keys; run `muster upgrade`");
+            }
+        }
+    }
+
+    /// Names the nodes that have not answered, or could not examine everything.
+    pub(super) fn add_problems(&self, report: &mut AccessReport) {
+        let found = self.found.iter().map(|(node, found)| (node, &found.problems));
+        let all = found.chain(self.listed.iter().map(|(node, listed)| (node, &listed.problems)));
+        let problems: BTreeSet<(NodeName, String)> =
+            all.flat_map(|(node, problems)| problems.iter().map(move |it| (node.clone(), it.clone()))).collect();
+        report.add_unreached(&self.opened.name, Ok(problems));
+        report.add_unreached(&self.opened.name, Ok(self.silent.clone()));
     }
 
     pub(super) fn has_account(&self) -> bool {
@@ -108,34 +189,26 @@ impl ClusterAccess {
                 Some(AccountState::Directory) => remaining.push(item("account", name, "disable it in its directory")),
                 _ => {}
             }
-            let keys: Vec<&FoundKey> = found.keys.iter().filter(|key| person.keys.contains(&key.key)).collect();
-            for FoundKey { account, fingerprint, comment, .. } in &keys {
-                ending.push(item("key", fingerprint, format!("{comment} logs in as {account}").trim()));
-            }
-            for FoundKey { fingerprint, comment, .. } in &found.keys_of_others {
+            // Nodes carry out all endings again with each new one.
+            for other in self.endings.in_force().filter(|other| other.person != *name) {
+                let is_open = |account: &&String| self.account_on(node, account) == Some(AccountState::Open);
                 let detail =
-                    format!("{comment} names somebody else; if it is a key of {name}, remove it from other accounts");
-                remaining.push(item("key", fingerprint, &detail));
+                    format!("is open, although it has ended; `muster access allow {}` keeps it so", other.person);
+                ending.extend(other.account.iter().filter(is_open).map(|account| item("account", account, &detail)));
             }
             ending.extend(found.logins.iter().map(|path| item("login", name, &format!("in {path}"))));
             for session in &found.sessions {
                 let (account, process) = (&session.account, session.process);
                 let unknown = format!("process {process} of sshd; no log says whose it is");
+                let is_shared = shared.contains(account) || person.shared_accounts.contains(account);
                 if session.is_attributed {
                     ending.push(item("session", account, &format!("process {process} of sshd")));
-                } else if all_sessions {
+                } else if all_sessions && (is_shared || !session.is_logged) {
                     ending.push(item("session", account, &unknown));
                     self.sessions.entry(node.clone()).or_default().push(process);
-                } else if shared.contains(account) || keys.iter().any(|key| key.account == *account) {
+                } else if is_shared {
                     remaining.push(item("session", account, &format!("{unknown}, and `--all-sessions` closes it")));
                 }
-            }
-            for program in &found.key_commands {
-                remaining.push(item(
-                    "key",
-                    program,
-                    "sshd also takes keys from this program; remove them at its source",
-                ));
             }
             if !found.jobs.is_empty() {
                 let detail = format!(
@@ -156,11 +229,10 @@ impl ClusterAccess {
                     item.add_to(list, node);
                 }
             }
-            report.add_unreached(cluster, Ok(found.problems.iter().map(|problem| (node.clone(), problem.clone()))));
         }
         let lines = self.file.iter().flat_map(|file| people::granting_lines(file, person));
         report.remaining.extend(lines.map(|line| item("line", &line, "remove it: it grants access in a new cluster")));
-        report.add_unreached(cluster, Ok(self.silent.clone()));
+        self.add_problems(report);
     }
 
     /// The endings are stored already.

@@ -3,25 +3,34 @@
 use std::collections::BTreeSet;
 
 use muster_api::OwnerLogin;
-use muster_api::access::{Credentials, Ending, Endings, is_name_of};
+use muster_api::access::{Credentials, Ending, Endings, KeySearch, is_name_of};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::{ControllerDir, operators};
 use muster_cluster::resources::{learning, people};
+use muster_doc::suggest::closest;
 use muster_engine::certificates::Occasion;
 use muster_engine::endings;
-use muster_pki::named::{Kind, NamedCa, Reason, Record, ssh_fingerprint};
+use muster_pki::named::{Kind, NamedCa, Reason, Record};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 
+use super::holders;
+use super::key_findings::{self, KeyFindings};
+use super::key_owners::{KeyOwners, Owner};
 use super::of_cluster::ClusterAccess;
 use super::report::{AccessItem, AccessReport};
 use crate::ca::authorities;
 use crate::ca::changes::distribute;
 
+/// The document with the names of all whose access has ever ended. Unlike the endings, it outlasts the clusters.
+const ENDED_PEOPLE: &str = "ended-people";
+
 pub struct PersonRequest {
     pub person: String,
     /// Names and fingerprints of items that are somebody else's, `account` and `login`.
     pub except: Vec<String>,
+    /// The fingerprints of further keys that are the person's.
+    pub keys: Vec<String>,
     /// Also sessions of which no log says whose they are.
     pub all_sessions: bool,
 }
@@ -34,10 +43,11 @@ pub struct PersonAccess {
     clusters: Vec<ClusterAccess>,
     /// With those that could not be opened.
     names: Vec<ClusterName>,
+    owners: KeyOwners,
 }
 
 impl PersonRequest {
-    fn excepts(&self, name: &str) -> bool {
+    pub(super) fn excepts(&self, name: &str) -> bool {
         self.except.iter().any(|other| other.eq_ignore_ascii_case(name))
     }
 
@@ -53,8 +63,8 @@ pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAc
     let account = (!request.excepts("account")).then(|| request.person.clone());
     let credentials =
         Credentials { person, account, spares_logins: request.excepts("login"), ..Credentials::default() };
-    let (report, certificates, clusters, names) = Default::default();
-    let mut access = PersonAccess { report, credentials, certificates, clusters, names };
+    let (report, certificates, clusters, names, owners) = Default::default();
+    let mut access = PersonAccess { report, credentials, certificates, clusters, names, owners };
     access.find_operators(request, context)?;
     let shared = access.find_certificates(request, context)?;
 
@@ -62,8 +72,9 @@ pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAc
         let opened = Box::pin(ClusterAccess::open(&record, context)).await;
         let earlier = endings::read(&context.pki(&record.name))?;
         for earlier in earlier.in_force().filter(|earlier| earlier.person == request.person.to_lowercase()) {
-            let is_meant = |key: &&String| !ssh_fingerprint(key).is_some_and(|it| request.excepts(&it));
-            access.credentials.keys.extend(earlier.keys.iter().filter(is_meant).cloned());
+            access.credentials.keys.extend(earlier.keys.clone());
+            access.credentials.keys_of_account.extend(earlier.keys_of_account.clone());
+            access.credentials.shared_accounts.extend(earlier.shared_accounts.clone());
             access.credentials.certificates.extend(earlier.certificates.clone());
         }
         match opened {
@@ -72,27 +83,35 @@ pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAc
         }
         access.names.push(record.name);
     }
-    access.find_keys(request).await?;
+    access.find_account(request).await?;
     if access.credentials.account.as_ref().is_some_and(|account| *account != access.credentials.person)
         && !access.clusters.iter().any(ClusterAccess::has_account)
     {
         access.credentials.account = Some(access.credentials.person.clone());
-        access.find_keys(request).await?;
+        access.find_account(request).await?;
     }
+    Box::pin(access.find_keys(request, context)).await?;
+
     for cluster in &mut access.clusters {
-        // A key from one node may be in a shared account of another.
+        // The keys decide which sessions are the person's.
         cluster.ask(&access.credentials).await?;
         cluster.add_profiles(|name, owner| request.means(name, owner), &mut access.report)?;
         cluster.add_findings(&access.credentials, &shared, request.all_sessions, &mut access.report);
+        KeyFindings { cluster, owners: &access.owners, request, person: &access.credentials }
+            .add_to(&mut access.report)?;
     }
+    holders::add_to(&mut access.report, &access.clusters, |name| request.means(name, None), context)?;
     Ok(access)
 }
 
 impl PersonAccess {
     fn find_operators(&mut self, request: &PersonRequest, context: &Context) -> Result<(), Failure> {
         for operator in ControllerDir::of(&context.paths).operators().all().map_err(operators::failed)? {
-            if request.means(&operator.name, operator.terms.person.as_deref()) {
-                let detail = format!("a {} for the controller, with the role {}", operator.shows(), operator.role);
+            let owner = operator.terms.person.as_deref();
+            if request.means(&operator.name, owner) || request.means(&operator.name, owner.or(operator.account())) {
+                let article = if operator.account().is_some() { "an" } else { "a" };
+                let detail =
+                    format!("{article} {} for the controller, with the role {}", operator.shows(), operator.role);
                 self.report.items.push(AccessItem::new("operator", &operator.name, &detail));
                 self.credentials.operators.insert(operator.name);
             }
@@ -143,17 +162,60 @@ impl PersonAccess {
         Ok(accounts)
     }
 
-    async fn find_keys(&mut self, request: &PersonRequest) -> Result<(), Failure> {
+    async fn find_account(&mut self, request: &PersonRequest) -> Result<(), Failure> {
         for cluster in &mut self.clusters {
             cluster.ask(&self.credentials).await?;
             if cluster.has_system_account() {
                 let message = format!("`{}` is an account of the system in {}", request.person, cluster.opened.name);
                 return Err(Failure::usage(message, "name a person, or add `--except account`"));
             }
-            let keys = cluster.keys().filter(|key| !request.excepts(&key.fingerprint));
-            self.credentials.keys.extend(keys.map(|key| key.key.clone()));
         }
         Ok(())
+    }
+
+    /// A key from one node may be in a shared account of another, so all are listed first.
+    async fn find_keys(&mut self, request: &PersonRequest, context: &Context) -> Result<(), Failure> {
+        for cluster in &mut self.clusters {
+            cluster.list_keys(KeySearch { accounts: self.credentials.account.iter().cloned().collect() }).await?;
+        }
+        self.owners = key_findings::owners(&self.clusters, context)?;
+        self.owners.people.insert(self.credentials.person.clone());
+        self.owners.is_incomplete |= self.clusters.len() < self.names.len();
+        key_findings::choose(request, &self.owners, &mut self.credentials)?;
+
+        for cluster in &self.clusters {
+            let findings = KeyFindings { cluster, owners: &self.owners, request, person: &self.credentials };
+            let accounts = findings.shared_accounts();
+            self.credentials.shared_accounts.extend(accounts);
+        }
+        Ok(())
+    }
+
+    /// Fails if everything was searched, and nothing has or had this name: it is probably misspelt.
+    pub fn refuse_unknown(&self, request: &PersonRequest, context: &Context) -> Result<(), Failure> {
+        let Self { report, credentials, owners, .. } = self;
+        let name = &credentials.person;
+        let ended: BTreeSet<String> = context.documents().json(ENDED_PEOPLE)?.unwrap_or_default();
+        let concerns = |key: &str| owners.owner(key) == Owner::Person(name) || owners.doubt(key, credentials).is_some();
+        // What has ended with others is listed too.
+        let is_own = |item: &AccessItem| !matches!(item.kind, "key" | "account" | "session");
+        let is_known = ended.contains(name)
+            || self.clusters.iter().any(|cluster| cluster.has_account() || cluster.endings.0.contains_key(name))
+            || report.items.iter().chain(&report.remaining).any(is_own)
+            || !credentials.keys.is_empty()
+            || !credentials.certificates.is_empty()
+            || owners.all().any(|(key, _)| concerns(key))
+            || request.except.iter().any(|other| is_name_of(name, other));
+        if is_known || !report.unreached.is_empty() {
+            return Ok(());
+        }
+
+        let others = owners.people.iter().chain(&ended).map(String::as_str).filter(|other| other != name);
+        let hint = match closest(name, others) {
+            Some(similar) => format!("did you mean `{similar}`?"),
+            None => "check the name; `muster access keys` lists all keys, and `--key` takes a fingerprint".to_owned(),
+        };
+        Err(Failure::usage(format!("nothing was changed: no access of {} was found", request.person), hint))
     }
 
     /// Fails if the owner logs in to a host with this account, or with one of these keys.
@@ -161,7 +223,7 @@ impl PersonAccess {
         for cluster in &self.clusters {
             for (node, login) in cluster.logins().await? {
                 let OwnerLogin::Account { name, key } = login else { continue };
-                let mut keys = self.clusters.iter().flat_map(ClusterAccess::keys);
+                let mut keys = self.clusters.iter().flat_map(ClusterAccess::keys).map(|(_, key)| key);
                 let own = keys
                     .find(|it| self.credentials.keys.contains(&it.key) && key.iter().any(|own| own.contains(&it.key)));
                 let (what, exception) = match own {
@@ -181,6 +243,8 @@ impl PersonAccess {
 
     /// Records everything before it tells a node, so that `up` and the controller finish an interrupted command.
     pub async fn end(mut self, context: &Context) -> Result<AccessReport, Failure> {
+        let person = &self.credentials.person;
+        context.documents().update_json(ENDED_PEOPLE, |all: &mut BTreeSet<String>| all.insert(person.clone()))?;
         for cluster in &self.names {
             record(cluster, &self.credentials, false, context)?;
         }

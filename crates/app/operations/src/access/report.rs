@@ -19,6 +19,10 @@ pub struct AccessReport {
     pub items: Vec<AccessItem>,
     /// What Muster does not end, and the user has to.
     pub remaining: Vec<AccessItem>,
+    /// The SSH keys that are not among `items`, with their owners.
+    pub keys: Vec<ListedKey>,
+    /// The people who have held the state, apart from those in `remaining`.
+    pub holders: Vec<AccessItem>,
     /// The nodes that could not be examined, or that do not have the change.
     pub unreached: Vec<OutdatedNode>,
     /// Restored CAs, which may have issued certificates to the person that are still valid.
@@ -29,7 +33,7 @@ pub struct AccessReport {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct AccessItem {
-    /// `operator`, `certificate`, `profile`, `invitation`, `account`, `key`, `login`, `session`, `processes`, `jobs`, `line`, `ca` or `secret`.
+    /// `operator`, `certificate`, `profile`, `invitation`, `account`, `key`, `login`, `session`, `processes`, `jobs`, `line`, `ca`, `secret` or `state`.
     pub kind: &'static str,
     pub name: String,
     /// Null for what belongs to no cluster.
@@ -38,9 +42,36 @@ pub struct AccessItem {
     pub detail: String,
 }
 
+/// A key that logs in to one account.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ListedKey {
+    /// As `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    pub comment: String,
+    /// It is the key of a CA, whose certificates log in.
+    pub is_authority: bool,
+    pub owner_kind: OwnerKind,
+    /// The name of the owner, if that is a person.
+    pub owner: Option<String>,
+    pub account: String,
+    pub cluster: ClusterName,
+    pub nodes: Vec<NodeName>,
+}
+
+/// Who has a key: a person, the controller, the cluster for its machines in clouds, or nobody who is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "KeyOwnerKind")]
+pub enum OwnerKind {
+    Person,
+    Controller,
+    Cluster,
+    Unknown,
+}
+
 documents! {
     pub const DOCUMENTS:
-    "access-allow" | "access-end" | "access-enrol" | "access-rotate" | "access-show" => AccessReport,
+    "access-allow" | "access-end" | "access-enrol" | "access-keys" | "access-rotate" | "access-show" => AccessReport,
 }
 
 impl Default for AccessReport {
@@ -51,6 +82,8 @@ impl Default for AccessReport {
             is_applied: false,
             items,
             remaining,
+            keys: Vec::new(),
+            holders: Vec::new(),
             unreached,
             restored_cas: Vec::new(),
             fingerprint: None,
@@ -59,6 +92,11 @@ impl Default for AccessReport {
 }
 
 impl AccessReport {
+    /// Whether the person has held the state.
+    pub fn names_holder(&self) -> bool {
+        self.remaining.iter().any(|item| item.kind == "state")
+    }
+
     /// Adds the nodes of a cluster with their reasons, or the failure that concerns all of them.
     pub(super) fn add_unreached(
         &mut self,
@@ -82,6 +120,23 @@ impl HasStatus for AccessReport {
         } else {
             ExitStatus::PARTLY
         }
+    }
+}
+
+impl ListedKey {
+    /// For people.
+    pub fn owner_name(&self) -> &str {
+        match self.owner_kind {
+            OwnerKind::Person => self.owner.as_deref().unwrap_or_default(),
+            OwnerKind::Controller => "the controller",
+            OwnerKind::Cluster => "the cluster",
+            OwnerKind::Unknown => "unknown",
+        }
+    }
+
+    /// `CLUSTER:NODES`.
+    pub fn place(&self) -> String {
+        format!("{}:{}", self.cluster, fold(&self.nodes))
     }
 }
 

@@ -179,7 +179,7 @@ async fn close_sessions(
     {
         let sessions =
             answer.map_err(|error| silent.insert(record.name.clone(), format!("its sessions may be open: {error}")));
-        for Session { account, process, is_attributed } in sessions.unwrap_or_default() {
+        for Session { account, process, is_attributed, .. } in sessions.unwrap_or_default() {
             let (list, result) = if is_attributed {
                 (&mut report.items, "is closed")
             } else {

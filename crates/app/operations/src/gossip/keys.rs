@@ -15,6 +15,10 @@ const NAME_LENGTH: usize = 12;
 /// New nodes get all keys in the owner's file, so that nodes that join during the rotation can decrypt all messages.
 pub async fn rotate(peers: &GossipClient) -> Result<(String, usize), Failure> {
     let authority = peers.opened.authority()?;
+    if authority.rotation().is_some() {
+        let hint = "run `muster access rotate` again, which also replaces the key of the gossip";
+        return Err(Failure::new("a rotation of the cluster's keys is not finished", hint, ExitStatus::FAILED));
+    }
     let mut keys = authority.gossip_keys()?;
     if keys.len() == 1 {
         keys.push(Authority::new_gossip_key()?);

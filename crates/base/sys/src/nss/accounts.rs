@@ -3,6 +3,7 @@
 //! A static program cannot load NSS modules. Entries that are not in `/etc/passwd` and `/etc/group` therefore come from the
 //! machine's own `getent` and `id`. These calls block, for at most `LOOKUP_TIMEOUT` each.
 
+use std::collections::HashSet;
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -68,6 +69,29 @@ impl<'a> Database<'a> {
         Ok(all().find(|found| found.name == user).or_else(|| all().find(|found| user.parse() == Ok(found.uid))))
     }
 
+    /// The users that the directories list. Many list only some of theirs, or none.
+    pub fn listed_users(self) -> io::Result<Vec<User>> {
+        let local = self.read("passwd")?;
+        let local: HashSet<&str> = local.lines().filter_map(|line| line.split(':').next()).collect();
+        let all = self.ask("getent", &["passwd"], NOT_FOUND)?;
+        let users = all.lines().filter_map(|line| User::parse(line, false));
+        Ok(users.filter(|user| !local.contains(user.name.as_str())).collect())
+    }
+
+    /// The sources of users other than this machine, as `nsswitch.conf` names them.
+    pub fn user_directories(self) -> Vec<String> {
+        let text = self.read("nsswitch.conf").unwrap_or_default();
+        let line = text.lines().find_map(|line| line.split('#').next()?.trim().strip_prefix("passwd:"));
+        let is_used = |service: &&str| match *service {
+            "files" | "altfiles" | "systemd" | "mymachines" => false,
+            // Distributions list these also where they are not set up.
+            "sss" => self.root.join("etc/sssd/sssd.conf").exists(),
+            "compat" => self.read("passwd").is_ok_and(|text| text.lines().any(|line| line.starts_with('+'))),
+            _ => !service.contains(['[', '=', ']']),
+        };
+        line.unwrap_or_default().split_whitespace().filter(is_used).map(str::to_owned).collect()
+    }
+
     /// The group with this name or number.
     pub fn group(self, group: &str) -> io::Result<Option<Group>> {
         match self.local_group(group)? {
@@ -110,16 +134,11 @@ impl<'a> Database<'a> {
     /// A directory of users that cannot be asked now. `getent` has no exit code for that, so it is told to look for root in the
     /// files only if the directory is unavailable.
     pub fn unavailable_directory(self) -> Option<&'static str> {
-        let text = self.read("nsswitch.conf").unwrap_or_default();
-        let line = text.lines().find_map(|line| line.split('#').next()?.trim().strip_prefix("passwd:"))?;
+        let directories = self.user_directories();
         let finds_root = |sources: &str| {
             self.ask("getent", &["-s", sources, "passwd", "root"], NOT_FOUND).is_ok_and(|answer| !answer.is_empty())
         };
-        // Distributions list `sss` also where it is not set up.
-        let is_used = |service: &&str| {
-            line.split_whitespace().any(|word| word == *service)
-                && (*service != "sss" || self.root.join("etc/sssd/sssd.conf").exists())
-        };
+        let is_used = |service: &&str| directories.iter().any(|used| used == service);
         let mut used = ["ldap", "nis", "sss", "winbind"].into_iter().filter(is_used);
         used.find(|service| finds_root(&format!("{service} [NOTFOUND=return] files")) && !finds_root(service))
     }

@@ -206,6 +206,7 @@ type Stream = (Box<dyn Duplex>, Binding);
 async fn dial(settings: &Settings, host: &Host, trust: Option<Trust>) -> io::Result<Stream> {
     if host.address.starts_with('/') {
         let socket = UnixStream::connect(format!("{}/.s.PGSQL.{}", host.address, host.port)).await?;
+        settings.peer.iter().try_for_each(|account| require_peer(&socket, account))?;
         return Ok((Box::new(socket), Binding::default()));
     }
     let mut tcp = resolve_and_connect(host.address.clone(), host.port).await?;
@@ -218,6 +219,14 @@ async fn dial(settings: &Settings, host: &Host, trust: Option<Trust>) -> io::Res
         b'N' => Err(io::Error::other("the server does not offer TLS, which sslmode requires")),
         _ => Err(io::Error::other("the server does not answer as PostgreSQL does")),
     }
+}
+
+fn require_peer(socket: &UnixStream, account: &str) -> io::Result<()> {
+    let found = muster_sys::accounts::Database::system().user_name(socket.peer_cred()?.uid());
+    if found == account {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("the server runs as {found}, but requirepeer demands {account}")))
 }
 
 async fn encrypt(tcp: TcpStream, trust: Trust, settings: &Settings, host: &Host) -> io::Result<Stream> {

@@ -1,6 +1,7 @@
 //! Applies the migrations of one group of tables, and records their number.
 
 use super::Client;
+use super::ownership::act_as_owner;
 use crate::{Error, Lock, params};
 
 /// Does nothing if at most the last `deferred` migrations are missing.
@@ -36,6 +37,7 @@ pub(crate) fn applied(client: &Client, lock: Lock) -> Result<usize, Error> {
 
 /// Needs an exclusive transaction.
 pub(crate) fn apply(client: &Client, lock: Lock, migrations: &[&str], applied: usize) -> Result<(), Error> {
+    act_as_owner(client)?;
     migrations[applied..].iter().try_for_each(|migration| client.script(migration))?;
     let sql = "INSERT INTO migration (part, applied) VALUES (?1, ?2) ON CONFLICT (part) DO UPDATE SET applied = excluded.applied";
     client.defer(sql, params![lock as i64, migrations.len() as u64])

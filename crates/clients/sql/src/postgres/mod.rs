@@ -8,6 +8,7 @@ mod connect;
 mod keywords;
 mod leases;
 pub(crate) mod migrations;
+mod ownership;
 mod pool;
 mod pooler;
 mod runtime;

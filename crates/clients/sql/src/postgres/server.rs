@@ -10,14 +10,13 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::connect::{connect, successor};
 use super::migrations::migrate;
+use super::ownership::{act_as_owner, has_state};
 use super::pool::Pool;
 use super::runtime;
 use super::settings::Settings;
 use crate::{Connection, Error, Key, Lock, Schema, params};
 
 const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
-/// Unlike `to_regclass`, a query of the catalog sees what another process has created while this one waited for the lock.
-const HAS_STATE: &str = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
 const MAY_CREATE: &str = "coalesce((SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = 'muster'), \
                           has_database_privilege(current_database(), 'CREATE'))";
 const MAY_WRITE: &str = "bool_and(has_table_privilege(oid, access)) FROM pg_class, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) access
@@ -55,7 +54,7 @@ impl Server {
     pub fn open(settings: Settings, key: &Key) -> Result<Self, Error> {
         let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
         let client = Client::new(server.clone(), Lock::Leases);
-        create_if_missing(&client)?;
+        create_if_missing(&client, &server.location())?;
         migrate(&client, Lock::Leases, MIGRATIONS, 0, &server.location())?;
         server.identified(&client)
     }
@@ -64,7 +63,7 @@ impl Server {
     pub fn existing(settings: Settings, key: &Key) -> Result<Option<Self>, Error> {
         let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
         let client = Client::new(server.clone(), Lock::Leases);
-        if holds(&client, HAS_STATE)? {
+        if has_state(&client, &server.location())? {
             return server.identified(&client).map(Some);
         }
         if !holds(&client, MAY_CREATE)? {
@@ -72,7 +71,7 @@ impl Server {
             return Err(Error::unusable(message, "make it the owner of the database, or of a schema `muster` in it"));
         }
         client.begin_exclusive()?;
-        let tried = create(&client).and_then(|()| client.script(SERVER_FEATURES));
+        let tried = create(&client, &server.location()).and_then(|()| client.script(SERVER_FEATURES));
         client.rollback();
         tried.map(|()| None)
     }
@@ -263,18 +262,19 @@ fn holds(client: &Client, condition: &str) -> Result<bool, Error> {
 }
 
 /// Tables of others in the schema make it fail, and are left as they are.
-fn create_if_missing(client: &Client) -> Result<(), Error> {
-    if holds(client, HAS_STATE)? {
+fn create_if_missing(client: &Client, location: &str) -> Result<(), Error> {
+    if has_state(client, location)? {
         return Ok(());
     }
     client.begin_exclusive()?;
-    create(client)?;
+    create(client, location)?;
     client.commit()
 }
 
 /// Needs an exclusive transaction.
-fn create(client: &Client) -> Result<(), Error> {
-    if !holds(client, HAS_STATE)? {
+fn create(client: &Client, location: &str) -> Result<(), Error> {
+    if !has_state(client, location)? {
+        act_as_owner(client)?;
         // An administrator may have created it for a role that cannot.
         if !holds(client, "EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = 'muster')")? {
             client.script("CREATE SCHEMA muster")?;

@@ -13,7 +13,7 @@ use super::timeline::NewestTimeline;
 use crate::Error;
 
 /// The known settings, each with its variable.
-const KEYWORDS: [(&str, &str); 19] = [
+const KEYWORDS: [(&str, &str); 20] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -31,9 +31,14 @@ const KEYWORDS: [(&str, &str); 19] = [
     ("sslkey", "PGSSLKEY"),
     ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
     ("channel_binding", "PGCHANNELBINDING"),
+    ("requirepeer", "PGREQUIREPEER"),
     ("gssencmode", "PGGSSENCMODE"),
     ("target_session_attrs", "PGTARGETSESSIONATTRS"),
 ];
+/// With `1`, it makes `require` the default of `sslmode`.
+const REQUIRE_TLS: &str = "PGREQUIRESSL";
+/// Variables that demand a check of the server which Muster does not make.
+const UNSUPPORTED_VARIABLES: [&str; 3] = ["PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREAUTH"];
 /// Settings for which Muster has its own values.
 const IGNORED: [&str; 10] = [
     "fallback_application_name",
@@ -67,6 +72,8 @@ pub struct Settings {
     /// `None`: without TLS.
     pub(super) trust: Option<Trust>,
     pub(super) required: Required,
+    /// The account under which the server behind a Unix socket must run.
+    pub(super) peer: Option<String>,
     /// Shared by all clones.
     pub(super) newest: Arc<NewestTimeline>,
     /// Set by the first connection. A process that has read the older data of a replica must not write, and the reverse.
@@ -102,7 +109,11 @@ impl Settings {
 
     /// The variables that `new` reads, besides `HOME`.
     pub fn variables() -> impl Iterator<Item = &'static str> {
-        KEYWORDS.into_iter().map(|(_, name)| name).chain(["PGSERVICEFILE", "PGSYSCONFDIR"])
+        KEYWORDS
+            .into_iter()
+            .map(|(_, name)| name)
+            .chain(["PGSERVICEFILE", "PGSYSCONFDIR", REQUIRE_TLS])
+            .chain(UNSUPPORTED_VARIABLES)
     }
 
     pub fn new(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, Error> {
@@ -123,7 +134,10 @@ impl Settings {
                 values.entry(keyword.to_owned()).or_insert(value);
             }
         }
-        refuse_unsupported(&values)?;
+        if variable(REQUIRE_TLS).is_some_and(|value| value.starts_with('1')) {
+            values.entry("sslmode".to_owned()).or_insert_with(|| "require".to_owned());
+        }
+        refuse_unsupported(&values, &variable)?;
         let own_name = || muster_sys::accounts::Database::system().user_name(nix::unistd::geteuid().as_raw());
         let user = values.get("user").cloned().unwrap_or_else(own_name);
         let file = |keyword: &str, usual: &str| values.get(keyword).map_or_else(|| home.join(usual), PathBuf::from);
@@ -149,6 +163,7 @@ impl Settings {
                 tls_1_3: has("ssl_min_protocol_version", "TLSv1.3"),
                 channel_binding: has("channel_binding", "require"),
             },
+            peer: values.get("requirepeer").cloned(),
             newest: Arc::default(),
             uses_replica: Arc::default(),
             first_refusals: Arc::default(),
@@ -249,7 +264,11 @@ fn is_known(keyword: &str) -> bool {
     KEYWORDS.iter().any(|(known, _)| *known == keyword) || IGNORED.iter().any(|start| keyword.starts_with(start))
 }
 
-fn refuse_unsupported(values: &Values) -> Result<(), Error> {
+fn refuse_unsupported(values: &Values, variable: &dyn Fn(&str) -> Option<String>) -> Result<(), Error> {
+    if let Some(name) = UNSUPPORTED_VARIABLES.into_iter().find(|name| variable(name).is_some()) {
+        let hint = "unset it, and verify the server with sslmode=verify-full";
+        return Err(Error::unusable(format!("the check of the database that {name} demands is not supported"), hint));
+    }
     for (keyword, value) in values {
         if !is_known(keyword) {
             let hint = format!("the settings are: {}", KEYWORDS.map(|(known, _)| known).join(", "));
@@ -377,6 +396,15 @@ mod tests {
             let message = read(url, &[]).err().unwrap();
             assert!(message.contains(words) && !message.contains("secret"), "{message}");
         }
+    }
+
+    #[test]
+    fn variables_that_protect_the_connection_are_followed_or_refused() {
+        let requires_tls = |url, variables: &[(&str, &str)]| read(url, variables).unwrap().required.tls;
+        assert!(requires_tls("postgres://db", &[("PGREQUIRESSL", "1")]));
+        assert!(!requires_tls("postgres://db", &[("PGREQUIRESSL", "0")]));
+        assert!(!requires_tls("postgres://db", &[("PGREQUIRESSL", "1"), ("PGSSLMODE", "prefer")]));
+        assert!(read("postgres://db", &[("PGSSLCRL", "/crl")]).err().unwrap().contains("PGSSLCRL"));
     }
 
     #[test]

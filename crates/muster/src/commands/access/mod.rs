@@ -8,8 +8,9 @@ use muster_app::exit::{ExitStatus, HasStatus as _};
 use muster_cluster::audit;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
+use muster_operations::access::overview;
 use muster_operations::access::person::{self, PersonRequest};
-use muster_operations::access::report::{AccessItem, AccessReport, DOCUMENTS};
+use muster_operations::access::report::{AccessItem, AccessReport, DOCUMENTS, ListedKey};
 use muster_operations::access::rotation::{self, Scope};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -23,6 +24,7 @@ const ENROL: &str =
 /// End the access of a person, or replace keys
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster access show alice\n  muster access end alice\n  \
+                        muster access keys               all SSH keys, with their owners\n  \
                         muster access rotate             new keys for a cluster\n  \
                         muster access rotate --stolen    after the theft of the state or of a backup")]
 pub(crate) struct Args {
@@ -36,8 +38,10 @@ enum Action {
     Show(Person),
     /// End all of that, after a question; no configuration, rollback or restore gives it back
     ///
-    /// Files and running jobs stay. If nodes were not reached, they are named, and the exit code is 3.
+    /// Files and running jobs stay, and so do keys in other accounts whose owner is not certain. If nodes were not reached, they are named, and the exit code is 3.
     End(Person),
+    /// List the SSH keys of all nodes with their owners, and who has held the state
+    Keys,
     /// Open the accounts of a person again, and let cluster files give them keys
     Allow {
         /// The name that `end` was given
@@ -54,12 +58,15 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct Person {
-    /// The name of the person's account; names such as alice-phone and alice@laptop count, too
+    /// The name of the person's account; tokens such as alice-phone and keys of alice@laptop count, too
     #[arg(value_name = "PERSON", value_parser = person_name)]
     name: String,
     /// Leave out the item with this name or fingerprint, or the `account` or `login`; can be repeated
     #[arg(long, value_name = "NAME")]
     except: Vec<String>,
+    /// Count the SSH key with this fingerprint as the person's, in all accounts; can be repeated
+    #[arg(long = "key", value_name = "FINGERPRINT", value_parser = fingerprint)]
+    keys: Vec<String>,
     /// Include the SSH sessions of which no log says whose they are
     #[arg(long)]
     all_sessions: bool,
@@ -98,15 +105,20 @@ fn person_name(text: &str) -> Result<String, String> {
     is_name.then(|| name.to_owned()).ok_or_else(|| "write the name of an account, as in `alice`".to_owned())
 }
 
+fn fingerprint(text: &str) -> Result<String, String> {
+    let is_fingerprint = text.starts_with("SHA256:");
+    is_fingerprint.then(|| text.to_owned()).ok_or_else(|| "write it as `ssh-keygen -l` does: SHA256:…".to_owned())
+}
+
 impl From<Person> for PersonRequest {
-    fn from(Person { name, except, all_sessions }: Person) -> Self {
-        Self { person: name, except, all_sessions }
+    fn from(Person { name, except, keys, all_sessions }: Person) -> Self {
+        Self { person: name, except, keys, all_sessions }
     }
 }
 
 async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let order = match &action {
-        Action::Show(_) | Action::Rotate(Rotate { dry_run: true, .. }) => None,
+        Action::Show(_) | Action::Keys | Action::Rotate(Rotate { dry_run: true, .. }) => None,
         Action::End(person) => Some(format!("access end {}", person.name)),
         Action::Allow { person } => Some(format!("access allow {person}")),
         Action::Rotate(Rotate { stolen: true, .. }) => Some("access rotate --stolen".to_owned()),
@@ -128,6 +140,7 @@ async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatu
     let (report, hint) = match action {
         Action::Show(person) => (listed(person::find(&person.into(), context).await?.report), ""),
         Action::End(person) => (end(&person.into(), context).await?, CATCH_UP),
+        Action::Keys => (overview::list(context).await?, ""),
         Action::Allow { person } => (listed(person::allow(&person, context).await?), ""),
         Action::Rotate(args) => {
             let report = rotate(&args, context).await?;
@@ -136,11 +149,10 @@ async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatu
         }
         Action::Enrol { nodes } => (listed(rotation::enrol(&nodes, context).await?), ""),
     };
-    if !context.printer.is_text() {
+    if context.printer.is_text() {
+        print_rest(&report, context);
+    } else {
         context.printer.json(&report)?;
-    } else if !report.remaining.is_empty() {
-        context.printer.line("\nLeft to you:");
-        print_items(&report.remaining, context);
     }
     warn_of_unreached(&report, hint, context);
     Ok(report.status())
@@ -148,6 +160,7 @@ async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatu
 
 async fn end(request: &PersonRequest, context: &CommandContext) -> Result<AccessReport, Failure> {
     let access = person::find(request, context).await?;
+    access.refuse_unknown(request, context)?;
     access.refuse_lockout().await?;
     print_items(&access.report.items, context);
     warn_of_unreached(&access.report, "", context);
@@ -156,6 +169,10 @@ async fn end(request: &PersonRequest, context: &CommandContext) -> Result<Access
     if !report.items.is_empty() {
         let place = if report.unreached.is_empty() { "" } else { " on the nodes that were reached" };
         context.reporter.detail(&format!("This access of {} has ended{place}.", request.person));
+    }
+    if report.names_holder() {
+        let name = &request.person;
+        context.reporter.warning(&format!("{name} has held the state, and stays root until its keys are replaced"));
     }
     Ok(report)
 }
@@ -198,6 +215,27 @@ fn print_items(items: &[AccessItem], context: &CommandContext) {
         _ if !printer.is_text() => {}
         [] => printer.note("No access was found."),
         _ => printer.line(&table(printer, &["KIND", "NAME", "WHERE", "WHAT"], rows)),
+    }
+}
+
+/// Prints what the command does not change.
+fn print_rest(report: &AccessReport, context: &CommandContext) {
+    let printer = &context.printer;
+    if !report.keys.is_empty() {
+        let row = |key: &ListedKey| {
+            let comment = if key.is_authority { format!("{} (a CA)", key.comment) } else { key.comment.clone() };
+            vec![key.fingerprint.clone(), comment, key.owner_name().to_owned(), key.account.clone(), key.place()]
+        };
+        printer.line(if report.items.is_empty() { "Keys:" } else { "\nKeys that stay:" });
+        printer.line(&table(printer, &["KEY", "COMMENT", "OWNER", "ACCOUNT", "WHERE"], report.keys.iter().map(row)));
+    }
+    if !report.holders.is_empty() {
+        printer.line("\nHolders of the state; `muster access rotate` makes their copies useless:");
+        print_items(&report.holders, context);
+    }
+    if !report.remaining.is_empty() {
+        printer.line("\nLeft to you:");
+        print_items(&report.remaining, context);
     }
 }
 

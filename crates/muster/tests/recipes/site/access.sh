@@ -36,7 +36,7 @@ plan=$(muster plan 2>&1)
 for words in 7000/tcp 'IP protocol 112' 'does not admit the administrator eva'; do expect "$words" echo "$plan"; done
 muster up --yes
 expect '^8080$' reached
-expect 'Password expires.*, 2[1-9]..' on n-1 'rm /etc/ssh/sshd_config.d/own.conf; systemctl restart nftables; chage -l eva'
+expect 'Password expires.*: never' on n-1 'rm /etc/ssh/sshd_config.d/own.conf; systemctl restart nftables; chage -l eva'
 expect '^8080$' reached
 
 describe 'app, baseline' 'sshd: { AllowGroups: root }'

@@ -23,6 +23,8 @@ log_in "$sites/key" root hub1
 expiry_of() { at hub1 "grep ^$1: /etc/shadow | cut -d : -f 8"; }
 expect 'dave@laptop names somebody else' muster access end Bob --yes --json
 expect '^3$' expiry_of bob
+log_in bob root hub1
+muster access end bob --key "$(ssh-keygen -lf bob.pub | cut -d ' ' -f 2)" --yes
 refused denied log_in bob root hub1
 log_in dave root hub1
 at hub1 'cat >>/etc/ssh/authorized' <bob.pub

@@ -3,6 +3,7 @@
 //! Every step can be repeated, and between any two of them the owner and the nodes accept each other.
 
 mod enrolment;
+pub mod holders;
 mod steps;
 mod vpn;
 
@@ -17,6 +18,7 @@ use muster_store::NodeRecord;
 use muster_types::{NodeName, fold_names};
 
 pub use enrolment::enrol;
+pub(crate) use vpn::forget_guests;
 
 use crate::agents::on_each;
 use crate::context::Context;
@@ -135,7 +137,10 @@ impl Run<'_> {
         for record in self.records.iter().filter(|it| authority.has_missed_rotation(&it.name, &it.token)) {
             self.missed.insert(record.name.clone(), "it has missed an earlier rotation".to_owned());
         }
+        // Those who are recorded only afterwards count as holders of the new keys.
+        holders::update(&self.opened.name, context).await?;
         authority.begin_rotation(is_after_theft)?;
+        holders::update(&self.opened.name, context).await?;
         if is_after_theft {
             vpn::forget_guests(&self.opened)?;
         }
@@ -150,13 +155,16 @@ impl Run<'_> {
         .await?;
 
         authority.switch_keys()?;
-        authority.store_gossip_keys(std::slice::from_ref(key))?;
+        // A node that joins after an interruption must also understand those that still encrypt with the old key.
+        let old_keys = authority.gossip_keys()?.into_iter().filter(|old| old != key);
+        authority.store_gossip_keys(&std::iter::once(key.clone()).chain(old_keys).collect::<Vec<_>>())?;
         self.reopen().await?;
         self.step("the nodes get new certificates", |_, link| async move {
             steps::gossip_key(&*link, key, GossipKeyUse::Encrypt).await?;
             link.renew().await
         })
         .await?;
+        authority.store_gossip_keys(std::slice::from_ref(key))?;
 
         // The lock keeps other commands from publishing a catalog with the old signature.
         let opened = context.open(Some(self.opened.name.as_str())).await?;

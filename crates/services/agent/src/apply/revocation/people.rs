@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use muster_api::access::{Credentials, EndAccess, FoundAccess, NodeEndings, Session};
+use muster_api::access::{Credentials, EndAccess, FoundAccess, KeySearch, NodeEndings, NodeKeys, Session};
 use muster_cloudinit::{Barred, StepKind};
 use serde::{Deserialize, Serialize};
 
 use super::reserve;
 use super::sessions::Processes;
 use crate::apply::request::blocking;
-use crate::apply::steps::kinds::users::people;
+use crate::apply::steps::kinds::users::key_files::{self, KeyRemoval};
+use crate::apply::steps::kinds::users::{key_list, people};
 use crate::apply::{Applier, ApplyRefusal, Shared};
 
 const FILE: &str = "ended.json";
@@ -33,6 +34,11 @@ impl Applier {
     pub(in crate::apply) async fn find_access(&self, person: Credentials) -> Result<FoundAccess, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
         blocking(move || shared.find_access(&person)).await
+    }
+
+    pub(in crate::apply) async fn list_keys(&self, search: KeySearch) -> Result<NodeKeys, ApplyRefusal> {
+        let shared = Arc::clone(&self.shared);
+        blocking(move || key_list::list(&shared.machine.without_cache(), &shared.known_users(&search.accounts))).await
     }
 
     pub(in crate::apply) async fn close_sessions(&self, of: Credentials) -> Result<Vec<Session>, ApplyRefusal> {
@@ -95,7 +101,7 @@ impl Shared {
         let keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
         (found.keys_of_others, found.keys) =
             keys.into_iter().partition(|key| people::is_key_of_other(&machine, key, person));
-        found.key_commands = people::key_commands(&machine);
+        found.key_commands = key_files::key_commands(&machine);
         found.sessions = processes.sessions(person);
 
         let run = self.lock().run.clone();
@@ -123,7 +129,10 @@ impl Shared {
         problems.extend(noted.and(expired).err().map(|error| error.one_line()));
         let run = self.lock().run.clone();
         let steps = run.as_ref().map(|run| run.steps()).unwrap_or_default();
-        people::remove_rights(machine, steps, &self.known_users(&stored.barred.accounts), &mut problems);
+        let mut users = self.known_users(&stored.barred.accounts);
+        users.extend(stored.state.endings.in_force().flat_map(|person| person.shared_accounts.iter().cloned()));
+        let keys = KeyRemoval::new(machine, &stored.state.endings, &users, &mut problems);
+        people::remove_rights(machine, steps, &keys, &mut problems);
 
         if machine.is_live() {
             close_sessions(&stored, &order.sessions);

@@ -29,8 +29,10 @@ pub(super) const NO_PASSWORD: &[u8] = b"*";
 const SHADOW_AGE_MAX: usize = 4;
 /// The shadow tools show this maximum age and all larger ones as "never".
 const AGELESS_DAYS: u32 = 10_000;
-/// A day of the last change from which no password ages. Some versions of PAM take an empty field for 1969.
-const DISTANT_DAY: &[u8] = b"80000";
+/// Is added to the maximum age of an account for as long as that has no password.
+const SUSPENSION_DAYS: u32 = 80_000;
+/// The day of the last change that version 0.4 gave such an account. `pwck` reports it.
+const DISTANT_DAY: &str = "80000";
 pub(super) const SHADOW_INACTIVE: usize = 6;
 pub(super) const SHADOW_EXPIRES: usize = 7;
 /// The day of expiry of a removed account. Administrators lock accounts with 0 or 1.
@@ -202,7 +204,7 @@ impl Accounts {
         if user.expires_on_removal && self.shadow.field(name, SHADOW_EXPIRES) == Some(REMOVED_DAY) {
             self.shadow.set(name, SHADOW_EXPIRES, "");
         }
-        self.end_ageing(name);
+        self.adjust_ageing(name);
         let days = [(SHADOW_INACTIVE, user.inactive_days.map(i64::from)), (SHADOW_EXPIRES, user.expires_day)];
         for (index, value) in days {
             if let Some(value) = value {
@@ -218,19 +220,25 @@ impl Accounts {
         if self.shadow.field(name, SHADOW_CHANGED) == Some("0") {
             self.shadow.replace(name, SHADOW_CHANGED, today().to_string().as_bytes());
         }
-        self.end_ageing(name);
+        self.adjust_ageing(name);
     }
 
-    /// After the maximum age, sshd would demand the current password, also of an account that has none. The maximum
-    /// stays, so that it applies as soon as anybody sets a password.
-    pub(super) fn end_ageing(&mut self, name: &str) {
-        let days_max = self.shadow.field(name, SHADOW_AGE_MAX).and_then(|days| days.parse::<u32>().ok());
-        if days_max.is_some_and(|days| days < AGELESS_DAYS)
-            && matches!(self.shadow.field(name, SHADOW_HASH), Some("!" | "!!" | "*" | "!*"))
-            && self.shadow.field(name, SHADOW_CHANGED) != Some("0")
-            && Ledger::of(&self.machine).is_none_or(|ledger| ledger.has_created_user(name))
-        {
-            self.shadow.replace(name, SHADOW_CHANGED, DISTANT_DAY);
+    /// After the maximum age, sshd would demand the current password, also of an account that has none. So the maximum
+    /// applies only while there is one. An empty day of the last change would not do: some versions of PAM take it for 1969.
+    pub(super) fn adjust_ageing(&mut self, name: &str) {
+        let Some(days_max) = self.shadow.field(name, SHADOW_AGE_MAX).and_then(|days| days.parse::<u32>().ok()) else {
+            return;
+        };
+        let usual_max = days_max.checked_sub(SUSPENSION_DAYS).unwrap_or(days_max);
+        if usual_max >= AGELESS_DAYS || Ledger::of(&self.machine).is_some_and(|ledger| !ledger.has_created_user(name)) {
+            return;
+        }
+
+        let lacks_password = matches!(self.shadow.field(name, SHADOW_HASH), Some("!" | "!!" | "*" | "!*"));
+        let wanted = if lacks_password { usual_max + SUSPENSION_DAYS } else { usual_max };
+        self.shadow.replace(name, SHADOW_AGE_MAX, wanted.to_string().as_bytes());
+        if self.shadow.field(name, SHADOW_CHANGED) == Some(DISTANT_DAY) {
+            self.shadow.replace(name, SHADOW_CHANGED, today().to_string().as_bytes());
         }
     }
 

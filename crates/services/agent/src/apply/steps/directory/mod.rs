@@ -42,6 +42,21 @@ impl<'a> Directory<'a> {
         }
     }
 
+    /// Asks the directories for their users. Many list only some of theirs, or none.
+    pub(super) fn listed_users(self) -> io::Result<Vec<User>> {
+        self.database.listed_users()
+    }
+
+    /// Their services in `nsswitch.conf`.
+    pub(super) fn sources(self) -> Vec<String> {
+        self.database.user_directories()
+    }
+
+    /// Saves the question for a user that a directory has listed.
+    pub(super) fn remember(self, user: User) {
+        self.answers.users.lock().insert(user.name.clone(), Ok(Some(user)));
+    }
+
     pub(super) fn known_user(self, name: &str) -> Result<User, StepError> {
         self.user(name)?.ok_or_else(|| StepError::NoUser { user: name.to_owned() })
     }

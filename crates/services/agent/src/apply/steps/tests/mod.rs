@@ -203,12 +203,12 @@ async fn an_account_ages_only_while_it_has_a_password() {
     }
     node.write("etc/login.defs", "PASS_MAX_DAYS\t90\n");
     let with_password = "{ name: eva, hashed_passwd: $6$salt$hash, lock_passwd: false }";
-    for (user, ages) in [("eva", false), (with_password, true)] {
+    for (user, days_max) in [("eva", "80090"), (with_password, "90")] {
         node.apply(&format!("users: [{user}]")).await.unwrap();
         let shadow = node.read("etc/shadow");
         let fields: Vec<&str> = shadow.lines().find(|line| line.starts_with("eva:")).unwrap().split(':').collect();
-        assert_eq!(fields[2].parse::<i64>().unwrap() <= super::accounts::today(), ages);
-        assert_eq!(fields[4], "90");
+        assert!(fields[2].parse::<i64>().unwrap() <= super::accounts::today());
+        assert_eq!(fields[4], days_max);
     }
 }
 

@@ -3,6 +3,8 @@
 mod authorized_keys;
 mod group;
 mod home;
+pub(in crate::apply) mod key_files;
+pub(in crate::apply) mod key_list;
 mod password;
 pub(in crate::apply) mod people;
 mod user;

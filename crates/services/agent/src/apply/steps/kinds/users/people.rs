@@ -1,39 +1,43 @@
 //! Finds and ends the accounts and keys of people, also those that no document has given. All functions may block.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
-use std::path::PathBuf;
 
 use muster_api::OwnerLogin;
 use muster_api::access::{AccountState, Credentials, Endings, FoundKey};
 use muster_cloudinit::{Barred, FileStep, Step, StepKind};
+use muster_sys::accounts::User;
 
+use super::key_files::{self, KeyRemoval};
 use crate::apply::steps::accounts::{Accounts, NUMBERS, SHADOW_EXPIRES, lock, today};
 use crate::apply::steps::grants::may_use_sudo;
 use crate::apply::steps::kinds::users;
 use crate::apply::steps::{Machine, StepError, files};
-use crate::resources::sshd_settings;
 
 /// The day of expiry of such an account. Other days mean other things; see `REMOVED_DAY`.
 const ENDED_DAY: &str = "3";
-const REMOVED_KEYS: &str = "/var/backups/muster/removed-keys";
-const KEY_FILES: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys2"];
 
 pub(in crate::apply) fn account_state(machine: &Machine, name: &str) -> Result<Option<AccountState>, StepError> {
     let Some(user) = machine.directory().user(name)? else { return Ok(None) };
-    let day = Accounts::load(machine)?.shadow.field(name, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());
-    let has_shell = !user.shell.ends_with("/nologin") && !user.shell.ends_with("/false");
-    Ok(Some(match () {
-        () if user.uid == 0 || user.uid < *NUMBERS.start() && (!has_shell || user.home.starts_with("/var/")) => {
-            AccountState::System
-        }
+    Ok(Some(state_of(&user, &Accounts::load(machine)?)))
+}
+
+pub(super) fn state_of(user: &User, accounts: &Accounts) -> AccountState {
+    let day = accounts.shadow.field(&user.name, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());
+    match () {
+        () if is_of_system(user) => AccountState::System,
         () if !user.is_local => AccountState::Directory,
         () if day.is_some_and(|day| (1..=today()).contains(&day)) => AccountState::Expired,
         () => AccountState::Open,
-    }))
+    }
 }
 
-/// The known keys of a person, those that have their name as a comment, and those of their account.
+pub(super) fn is_of_system(user: &User) -> bool {
+    let has_shell = !user.shell.ends_with("/nologin") && !user.shell.ends_with("/false");
+    user.uid == 0 || user.uid < *NUMBERS.start() && (!has_shell || user.home.starts_with("/var/"))
+}
+
+/// The known keys of a person, those that have their name as a comment, and those of their account. The key of a CA is
+/// nobody's own.
 pub(in crate::apply) fn find_keys(
     machine: &Machine,
     wanted: &Credentials,
@@ -41,73 +45,22 @@ pub(in crate::apply) fn find_keys(
     problems: &mut Vec<String>,
 ) -> Vec<FoundKey> {
     let mut found = Vec::new();
-    for (account, path) in key_files(machine, users, problems) {
-        let is_wanted = |key: &FoundKey| wanted.account.as_ref() == Some(&account) || is_known(key, wanted);
-        let mut text = String::new();
-        let read = users::edit_keys(machine, &account, &path, |bytes| {
-            text = String::from_utf8_lossy(bytes).into_owned();
-            None
-        });
-        problems.extend(read.err().map(|error| error.one_line()));
-        found.extend(text.lines().filter_map(|line| parse_key(&account, line)).filter(is_wanted));
+    for file in key_files::of_node(machine, users, problems) {
+        let is_own = wanted.account.as_ref() == Some(&file.account);
+        let keys = file.keys(machine).map_err(|error| problems.push(error.one_line())).unwrap_or_default();
+        found.extend(keys.into_iter().filter(|key| !key.is_authority && (is_own || is_known(key, wanted))));
     }
     found
 }
 
-fn named_by(key: &FoundKey) -> &str {
-    key.comment.split('@').next().unwrap_or_default()
-}
-
 fn is_known(key: &FoundKey, wanted: &Credentials) -> bool {
-    named_by(key).eq_ignore_ascii_case(&wanted.person) || wanted.keys.contains(&key.key)
+    key.named_user().eq_ignore_ascii_case(&wanted.person) || wanted.keys.contains(&key.key)
 }
 
 /// Administrators put their keys into the accounts of others.
 pub(in crate::apply) fn is_key_of_other(machine: &Machine, key: &FoundKey, wanted: &Credentials) -> bool {
     !is_known(key, wanted)
-        && matches!(account_state(machine, named_by(key)), Ok(Some(state)) if state != AccountState::System)
-}
-
-/// The key of a CA is nobody's own.
-fn parse_key(account: &str, line: &str) -> Option<FoundKey> {
-    let mut words = line.split_whitespace();
-    let key = words.find(|word| word.starts_with("AAAA"))?;
-    let is_personal = !line.trim_start().starts_with('#') && !line.contains("cert-authority");
-    let (fingerprint, comment) = (muster_pki::named::ssh_fingerprint(key)?, words.collect::<Vec<_>>().join(" "));
-    is_personal.then(|| FoundKey { account: account.to_owned(), key: key.to_owned(), fingerprint, comment })
-}
-
-/// The files from which sshd takes the keys of all local accounts, and of these users.
-fn key_files(machine: &Machine, users: &BTreeSet<String>, problems: &mut Vec<String>) -> Vec<(String, PathBuf)> {
-    let settings = sshd_settings::read(machine.root()).into_iter().filter(|it| it.keyword == "authorizedkeysfile");
-    let patterns: BTreeSet<String> = settings.flat_map(|it| it.arguments).chain(KEY_FILES.map(str::to_owned)).collect();
-    let passwd = fs_err::read(machine.inside("/etc/passwd")).map_err(|error| problems.push(error.to_string()));
-    let passwd = String::from_utf8_lossy(&passwd.unwrap_or_default()).into_owned();
-
-    let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
-    let local = passwd.lines().filter_map(|line| Some(line.split_once(':')?.0));
-    for name in local.chain(users.iter().map(String::as_str)) {
-        let Ok(Some(user)) = machine.directory().user(name).map_err(|error| problems.push(error.one_line())) else {
-            continue;
-        };
-        for pattern in &patterns {
-            let path = pattern.replace("%h", &user.home).replace("%u", name).replace("%U", &user.uid.to_string());
-            let path = if path.starts_with('/') { path } else { format!("{}/{path}", user.home) };
-            for path in sshd_settings::expand(machine.root(), &path) {
-                files.extend(seen.insert(path.clone()).then(|| (name.to_owned(), path)));
-            }
-        }
-    }
-    files
-}
-
-/// The programs from which sshd also takes keys, apart from those that only read one of these files.
-pub(in crate::apply) fn key_commands(machine: &Machine) -> BTreeSet<String> {
-    let files = key_files(machine, &BTreeSet::new(), &mut Vec::new());
-    let is_key_file = |word: &String| files.iter().any(|(_, path)| *path == machine.inside(word));
-    let settings = sshd_settings::read(machine.root()).into_iter();
-    let commands = settings.filter(|it| it.keyword == "authorizedkeyscommand" && !it.arguments.iter().any(is_key_file));
-    commands.filter_map(|it| it.arguments.into_iter().next()).filter(|program| program != "none").collect()
+        && matches!(account_state(machine, key.named_user()), Ok(Some(state)) if state != AccountState::System)
 }
 
 /// What these endings bar on this node: everything but the way in of its owner. What is `barred` already stays so.
@@ -190,11 +143,11 @@ pub(in crate::apply) async fn set_expiries(
 pub(in crate::apply) fn remove_rights(
     machine: &Machine,
     steps: &[Step],
-    users: &BTreeSet<String>,
+    keys: &KeyRemoval,
     problems: &mut Vec<String>,
 ) {
     let barred = machine.barred.lock().clone();
-    if let Err(error) = save_keys(machine, &barred, users) {
+    if let Err(error) = keys.save(machine) {
         // Access ends also on a full disk.
         tracing::warn!(%error, "cannot save the keys that are removed");
     }
@@ -210,35 +163,8 @@ pub(in crate::apply) fn remove_rights(
         results.push(users::restrict_keys(machine, name, &[], None));
         results.extend(users::sudo_file(machine, name).exists().then(|| users::remove_sudo_file(machine, name)));
     }
-    for (account, path) in key_files(machine, users, problems) {
-        results.push(users::edit_keys(machine, &account, &path, |text| {
-            let lines = text.split_inclusive(|byte| *byte == b'\n');
-            let kept: Vec<&[u8]> = lines.filter(|line| !barred.has_key_of(&String::from_utf8_lossy(line))).collect();
-            Some(kept.concat()).filter(|kept| kept != text)
-        }));
-    }
+    results.extend(keys.carry_out(machine));
     problems.extend(results.into_iter().filter_map(Result::err).map(|error| error.one_line()));
-}
-
-/// No file of the cluster may have these lines, and the ending may be a mistake.
-fn save_keys(machine: &Machine, barred: &Barred, users: &BTreeSet<String>) -> std::io::Result<()> {
-    let mut lines = Vec::new();
-    for (account, path) in key_files(machine, users, &mut Vec::new()) {
-        let note = |bytes: &[u8]| {
-            let text = String::from_utf8_lossy(bytes);
-            let removed = text.lines().filter(|line| barred.has_key_of(line));
-            lines.extend(removed.map(|line| format!("# {}\n{line}\n", path.display())));
-            None
-        };
-        // The removal reports files that cannot be read.
-        users::edit_keys(machine, &account, &path, note).ok();
-    }
-    if lines.is_empty() {
-        return Ok(());
-    }
-    let path = machine.inside(REMOVED_KEYS);
-    path.parent().map(muster_stdx::create_private_dir).transpose()?;
-    muster_stdx::append_private(&path)?.write_all(lines.concat().as_bytes())
 }
 
 /// Keeps the lines that others have added to a file of the configuration.

@@ -109,7 +109,7 @@ async fn apply(machine: &Machine, password: &Password) -> Result<bool, StepError
     let lock = if keeps_lock && !found.starts_with(['!', '*']) { Lock::AsIs } else { password.lock };
     let hash = locked(wanted.as_deref().unwrap_or(&found), lock);
     accounts.shadow.set(user, SHADOW_HASH, &hash);
-    accounts.end_ageing(user);
+    accounts.adjust_ageing(user);
     let changed = accounts.changed();
     accounts.save()?;
     Ok(changed)
