@@ -100,12 +100,11 @@ impl KeyOwners {
         }
         let is_in_account = person.keys_of_account.contains(key) || self.is_in_account(key, person);
         match self.owner(key) {
-            Owner::Muster(_) => None,
             Owner::Person(_) | Owner::Unknown if is_in_account => Some(Doubt::InAccount),
             Owner::Unknown if found.comments.iter().any(|comment| mentions(comment, &person.person)) => {
                 Some(Doubt::Comment)
             }
-            Owner::Person(_) | Owner::Unknown => None,
+            Owner::Person(_) | Owner::Muster(_) | Owner::Unknown => None,
         }
     }
 }

@@ -112,7 +112,7 @@ fn candidates(machine: &Machine, users: &BTreeSet<String>) -> DirectoryAccounts 
     let entries = folders.iter().filter_map(|folder| fs_err::read_dir(machine.inside(folder)).ok()).flatten().flatten();
     let names: Vec<String> =
         entries.filter_map(|entry| entry.file_name().into_string().ok()).take(DIRECTORY_ACCOUNTS_MAX).collect();
-    let folders = Vec::from_iter(folders).join(", ");
+    let folders = folders.into_iter().collect::<Vec<_>>().join(", ");
     if names.len() < DIRECTORY_ACCOUNTS_MAX {
         found.names.extend(names.iter().filter_map(|name| Some(of_directory(name)?.name)));
         found.gaps.push(format!("accounts of the directory were searched only if their homes are in {folders}"));
