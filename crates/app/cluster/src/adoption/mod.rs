@@ -1,6 +1,7 @@
 //! Rebuilds the state of a cluster from its machines. Existing hosts are taken over even if the keys are lost.
 
 mod hosts;
+mod refused_keys;
 mod revocations;
 mod survey;
 mod takeover;
@@ -62,6 +63,11 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
     let unchecked = adopted.has_unchecked_nodes.then_some(Outdated::Possibly);
     outdated::set(&pki, if adopted.has_changed_nodes { Some(Outdated::Certainly) } else { unchecked })?;
     outdated::warn(&pki, context)?;
+    if !adopted.silent.is_empty() && opened.providers.existing_hosts().is_some() {
+        context.reporter.hint(
+            "if the hosts have got new keys that this state lacks, take them over: `muster state adopt --file FILE`",
+        );
+    }
     Box::pin(recover_gossip_keys(opened, context)).await?;
     Box::pin(revocations::learn(opened, &adopted.silent, context)).await?;
     Ok(Adoption {
@@ -85,15 +91,16 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     tag_booted(&mut survey, &opened);
     let applied = survey.applied()?;
     let tag = own_tag(&opened).await?;
-    let foreign: Vec<_> =
-        survey.claimed.iter().filter(|host| tag.is_none() || host.owner_tag() != tag.as_ref()).collect();
+    let replaces_keys = refused_keys::are_refused(&survey, &opened, tag.as_ref())?;
+    let is_foreign = |host: &&survey::Host| replaces_keys || tag.is_none() || host.owner_tag() != tag.as_ref();
+    let foreign: Vec<_> = survey.claimed.iter().filter(is_foreign).collect();
     let has_new_keys = foreign.iter().any(|host| host.claim.node.is_some());
     if has_new_keys || tag.is_none() || !Unrecovered::of_file(&context.pki(&opened.name), compiled)?.secrets.is_empty()
     {
         survey.require_reachable()?;
     }
     if has_new_keys {
-        let takeover = Takeover { context, opened: &opened, compiled, survey: &survey, foreign };
+        let takeover = Takeover { context, opened: &opened, compiled, survey: &survey, foreign, replaces_keys };
         opened.authority = Some(Arc::new(Box::pin(takeover.run(&hosts)).await?));
     }
     let Some(tag) = own_tag(&opened).await? else {

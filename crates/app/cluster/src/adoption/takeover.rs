@@ -18,6 +18,7 @@ use muster_wireguard::Config;
 use serde_json::{Value, json};
 
 use super::hosts::AllHosts;
+use super::refused_keys;
 use super::survey::{BOOTSTRAP, CATALOG, GOSSIP, Host, IDENTITY, SERVICE_SECRETS, Survey, TUNNEL};
 use crate::context::Context;
 use crate::file::secrets;
@@ -34,6 +35,8 @@ pub(super) struct Takeover<'a> {
     pub(super) survey: &'a Survey,
     /// The hosts that do not have the keys of this state, and the spares.
     pub(super) foreign: Vec<&'a Host>,
+    /// The state is that of this cluster, but older than its keys. Its secrets stay.
+    pub(super) replaces_keys: bool,
 }
 
 impl Takeover<'_> {
@@ -51,12 +54,15 @@ impl Takeover<'_> {
         let pki = context.pki(&opened.name);
         let mut unrecovered = Unrecovered { is_under_way: true, ..Unrecovered::read(&pki)? };
         // If other hosts were taken over before, the secrets here are theirs.
-        if self.foreign.len() == self.survey.claimed.len() {
+        if self.foreign.len() == self.survey.claimed.len() && !self.replaces_keys {
             unrecovered.secrets = generated(compiled).into_iter().filter(|name| !secrets.contains_key(name)).collect();
             Secrets::open_or_create(&pki, &BTreeMap::new(), secrets)?;
         }
         unrecovered.write(&pki)?;
         catalog.iter().try_for_each(|catalog| pki.put_json(STORED, catalog))?;
+        if self.replaces_keys {
+            refused_keys::replace(opened, context)?;
+        }
         let authority = Authority::open_or_create(&pki, &opened.name)?;
         self.forget_old_owner(&authority).await?;
         let take = async |host: &&Host| -> Result<(), Failure> {
@@ -96,6 +102,9 @@ impl Takeover<'_> {
 
     fn ask(&self, catalog: Option<&Catalog>, is_agreed: bool) -> Result<(), Failure> {
         let reporter = &self.context.reporter;
+        if self.replaces_keys {
+            reporter.notice("The hosts refuse the keys of this state, which is older than their last rotation.");
+        }
         for Host { listed, claim } in &self.foreign {
             let node = claim.node.as_ref().map_or("a spare", |node| node.as_str());
             reporter.notice(&format!("take over {} as {node} from {}", listed.place, claim.owner));
@@ -115,7 +124,10 @@ impl Takeover<'_> {
         {
             return Ok(());
         }
-        Err(Failure::declined("nothing was changed", "with a backup, `muster state restore` needs no restart"))
+        Err(Failure::declined(
+            "nothing was changed",
+            "with a backup that has the current keys, `muster state restore` needs no restart",
+        ))
     }
 
     /// Only the CA that the claims of all hosts name is trusted, so that one host cannot add services for the others.

@@ -1,4 +1,4 @@
-//! Writes encrypted backups to a storage system at an interval, and removes the oldest ones that it has written.
+//! Writes encrypted backups to a storage system at an interval and after a rotation of keys, and removes the oldest ones that it has written.
 
 use std::time::Duration;
 
@@ -6,8 +6,9 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::state::backup;
 use muster_cluster::state::backup_log::BackupLog;
+use muster_cluster::state::backup_log::keys::BackupKeys;
 use muster_sql::Key;
-use muster_storage::{Kind, StoragePath, store_output};
+use muster_storage::{ErrorKind, Kind, StoragePath, store_output};
 use muster_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -15,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::{ENDING, stored};
 
 const RETRY_AFTER: Duration = Duration::from_mins(1);
-/// Timers do not run while the machine is suspended.
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// The keys may be rotated at any time, and timers do not run while the machine is suspended.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub struct Schedule {
@@ -36,11 +37,14 @@ pub async fn run(schedule: Schedule, context: Context, token: CancellationToken)
             own.write_if_due(&runtime, &context).map_err(|failure| failure.message())
         });
         let Some(result) = token.run_until_cancelled(attempt).await else { return };
-        let pause = result.unwrap_or_else(|error| Err(error.to_string())).unwrap_or_else(|problem| {
-            tracing::warn!("cannot write a backup to {}: {problem}", schedule.target.location);
-            RETRY_AFTER.min(schedule.interval)
-        });
-        token.run_until_cancelled(tokio::time::sleep(pause.min(PAUSE_MAX))).await;
+        let pause = match result.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(due_in) => due_in.min(PAUSE_MAX),
+            Err(problem) => {
+                tracing::warn!("cannot write a backup to {}: {problem}", schedule.target.location);
+                RETRY_AFTER.min(schedule.interval)
+            }
+        };
+        token.run_until_cancelled(tokio::time::sleep(pause)).await;
     }
 }
 
@@ -55,27 +59,34 @@ impl Schedule {
             }
             log.interval = self.interval;
         })?;
-        if !log.due_in(now).is_zero() {
-            return Ok(log.due_in(now));
-        }
         // It marks the backups of this schedule, also those that the database forgets.
         let ending = format!("-{:08x}.{ENDING}", log.since.as_microsecond() & 0xffff_ffff);
+        let is_due = log.due_in(now).is_zero() || log.keys.are_outdated(context);
+        // Before the folder is created anew.
+        let listed = if is_due || !log.vanished.is_empty() { self.names(runtime) } else { None };
+        let have_returned = match &listed {
+            Some(listed) => record_vanished(listed, &ending, context)?,
+            None => false,
+        };
+        if !is_due && !have_returned {
+            return Ok(log.due_in(now));
+        }
+
+        let keys = BackupKeys::current(context);
         let name = format!("muster-{}-{:04x}{ending}", now.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>());
         if let Err(failure) = self.write(&name, runtime, context) {
             BackupLog::change(&documents, |log| log.problem = Some(failure.message()))?;
             return Err(failure);
         }
-        // The storage may allow only writing.
-        let listed = runtime.block_on(stored::list(&self.target)).map(|list| list.backups).unwrap_or_default();
         let log = BackupLog::change(&documents, |log| {
-            for forgotten in listed.iter().map(|backup| &backup.name).filter(|it| it.ends_with(&ending) && **it != name)
-            {
+            for forgotten in listed.iter().flatten().filter(|listed| listed.ends_with(&ending)) {
                 if !log.files.contains(forgotten) {
                     log.files.insert(log.files.partition_point(|known| known < forgotten), forgotten.clone());
                 }
             }
             log.files.push(name.clone());
             (log.last_at, log.problem) = (Some(now), None);
+            log.keys = keys.clone();
         })?;
         for old in log.files.iter().rev().skip(self.keep).rev() {
             // The storage may forbid deletions on purpose.
@@ -86,6 +97,14 @@ impl Schedule {
             BackupLog::change(&documents, |log| log.files.retain(|name| name != old))?;
         }
         Ok(log.due_in(Timestamp::now()))
+    }
+
+    /// The files in the target. `None` if that is unknown: the storage may allow only writing.
+    fn names(&self, runtime: &Handle) -> Option<Vec<String>> {
+        match runtime.block_on(Box::pin(self.target.list())) {
+            Ok(entries) => Some(entries.into_iter().map(|entry| entry.name).collect()),
+            Err(error) => (error.kind == ErrorKind::NotFound).then(Vec::new),
+        }
     }
 
     fn write(&self, name: &str, runtime: &Handle, context: &Context) -> Result<(), Failure> {
@@ -102,4 +121,23 @@ impl Schedule {
 
         runtime.block_on(Box::pin(upload)).map(drop).map_err(|error| stored::failed(&error))
     }
+}
+
+/// Notices that all earlier backups are missing, as when their disk is not mounted. New ones are still written, since somebody may
+/// have moved them on purpose. Returns whether they have just returned, which hides those that were written meanwhile.
+fn record_vanished(listed: &[String], ending: &str, context: &Context) -> Result<bool, Failure> {
+    let mut have_returned = false;
+    BackupLog::change(&context.documents(), |log| {
+        have_returned = log.vanished.iter().any(|name| listed.contains(name));
+        if have_returned {
+            log.files = std::mem::take(&mut log.vanished);
+            log.files.retain(|name| listed.contains(name));
+        } else if !listed.iter().any(|name| name.ends_with(ending) || log.files.contains(name)) {
+            let missing = std::mem::take(&mut log.files);
+            if log.vanished.is_empty() {
+                log.vanished = missing;
+            }
+        }
+    })?;
+    Ok(have_returned)
 }

@@ -16,7 +16,7 @@ use crate::run::{Consent, DirectProposal};
 pub(super) const ALWAYS: Timestamp = Timestamp::UNIX_EPOCH;
 
 /// Only in the state, so that no later command gives the profiles and invitations to a hub.
-pub(super) fn forget_guests(opened: &Opened) -> Result<(), Failure> {
+pub(crate) fn forget_guests(opened: &Opened) -> Result<(), Failure> {
     let Some(vpn) = opened.providers.vpn() else { return Ok(()) };
     DirectProposal::revocation(&opened.name).approve(&Consent::default())?.update_vpn(vpn, |network| {
         network.people.clear();

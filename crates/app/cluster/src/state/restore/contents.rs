@@ -1,4 +1,4 @@
-//! Says what a backup contains, and checks that all of it can be read. Uses neither the state nor a node.
+//! Says what a backup contains, and checks that all of it can be read. Needs neither the state nor a node.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use super::{Backup, EVENTS_MAX};
 use crate::context::Context;
-use crate::state::files;
+use crate::state::{backup_log, files};
 
 /// What a backup contains.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -41,6 +41,9 @@ pub struct SavedCluster {
     pub nodes: Vec<NodeName>,
     /// The named CAs that its nodes use.
     pub authorities: BTreeSet<String>,
+    /// Present if the state of this machine shows that its keys were replaced after the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_former_keys: bool,
 }
 
 impl Document for BackupContents {}
@@ -59,15 +62,26 @@ pub async fn verify(
         if muster_store_sql::extract_queue(&backup.path, &queue)? {
             check_pages(&queue, &QUEUE)?;
         }
+        let mut replaced = BTreeSet::new();
         for ClusterRecord { name, .. } in &clusters {
             let pki = documents.cluster(name).at("pki");
-            Authority::open(&pki, name)?.ok_or_else(|| anyhow::anyhow!("it lacks the keys of cluster {name}"))?;
+            let authority =
+                Authority::open(&pki, name)?.ok_or_else(|| anyhow::anyhow!("it lacks the keys of cluster {name}"))?;
+            replaced.extend(backup_log::keys::is_replaced(&authority, context).then_some(name));
             Secrets::read(&pki)?;
             backup.store.open_intents(name).await?;
             backup.store.events(name, EVENTS_MAX).await?;
         }
         Authorities::new(&documents).all()?.iter().try_for_each(|ca| ca.records().map(drop))?;
-        backup.contents(&clusters).await
+
+        let mut contents = backup.contents(&clusters).await?;
+        for cluster in contents.clusters.iter_mut().filter(|cluster| replaced.contains(&cluster.name)) {
+            cluster.has_former_keys = true;
+            let message =
+                format!("the backup lacks the current keys of cluster {}: they were rotated since", cluster.name);
+            context.reporter.problem(&message, "write a new one: `muster state backup`");
+        }
+        Ok::<_, Failure>(contents)
     };
     reading.await.map_err(|failure| {
         let message = format!("the backup cannot be restored completely: {}", failure.message());
@@ -102,6 +116,7 @@ impl Backup {
                 name: name.clone(),
                 nodes: self.store.nodes(name).await?.into_iter().map(|node| node.name).collect(),
                 authorities: NodeCertificates::new(&documents, name).shared_cas()?,
+                has_former_keys: false,
             });
         }
 

@@ -1,12 +1,19 @@
-//! Records the backups that controllers write on a schedule, and reports the age of the last one.
+//! Records the backups that controllers write on a schedule, and reports whether the state has a usable backup.
+
+pub mod keys;
 
 use std::time::Duration;
 
 use muster_api::{Condition, HealthState};
+use muster_app::error::Failure;
 use muster_app::units::age;
-use muster_store::{Documents, StoreError};
+use muster_pki::Authority;
+use muster_store::{ClusterRecord, Documents, StoreError};
 use muster_types::{ResourceKind, Timestamp};
 use serde::{Deserialize, Serialize};
+
+use crate::context::Context;
+use keys::{BackupKeys, Coverage};
 
 const DOCUMENT: &str = "controller/backups.json";
 /// A backup may take this long in addition to the interval before it counts as overdue.
@@ -25,6 +32,12 @@ pub struct BackupLog {
     pub last_at: Option<Timestamp>,
     /// Why the last attempt has failed.
     pub problem: Option<String>,
+    /// Those in the last one.
+    #[serde(default)]
+    pub keys: BackupKeys,
+    /// The earlier files, if all of them have disappeared from the target.
+    #[serde(default)]
+    pub vanished: Vec<String>,
 }
 
 impl BackupLog {
@@ -56,10 +69,14 @@ impl BackupLog {
             |at| format!("the last one was written {} ago to {}", age(at), self.target),
         );
         let waited = Duration::try_from(now.duration_since(self.last_at.unwrap_or(self.since))).unwrap_or_default();
-        let new = |state, cause: String| Condition::new(ResourceKind::Backup, "state", state, cause);
         match &self.problem {
             Some(problem) => new(HealthState::Warning, format!("{last}; the next one has failed: {problem}"))
                 .with_remedy("check the storage and the credentials of the controller, which tries again"),
+            None if !self.vanished.is_empty() => {
+                new(HealthState::Warning, format!("{last}, but the earlier ones have vanished from there")).with_remedy(
+                    "check that the disk is mounted; if they are gone for good, run the controller once with `--backup-to off`",
+                )
+            }
             None if waited > self.interval.saturating_add(GRACE) => new(HealthState::Warning, last).with_remedy(
                 "run every controller with `--backup-to`, or once with `--backup-to off` to end the schedule",
             ),
@@ -68,8 +85,44 @@ impl BackupLog {
     }
 }
 
-pub(crate) fn condition(documents: &Documents) -> Result<Option<Condition>, StoreError> {
-    Ok(BackupLog::read(documents)?.map(|log| log.condition(Timestamp::now())))
+/// `None` if there is nothing to say about the backups of this cluster.
+pub(crate) fn condition(
+    cluster: &ClusterRecord,
+    authority: Option<&Authority>,
+    context: &Context,
+) -> Result<Option<Condition>, Failure> {
+    let log = BackupLog::read(&context.documents())?;
+    let scheduled = log.as_ref().map(|log| log.condition(Timestamp::now()));
+    let Some(authority) = authority.filter(|_| !scheduled.as_ref().is_some_and(Condition::needs_attention)) else {
+        return Ok(scheduled);
+    };
+
+    let of_schedule = log.map_or(Coverage::Nothing, |log| log.keys.coverage(authority));
+    let coverages = [of_schedule, BackupKeys::of_commands(context)?.coverage(authority)];
+    if coverages.contains(&Coverage::CurrentKeys) {
+        return Ok(scheduled);
+    }
+    if coverages.contains(&Coverage::FormerKeys) {
+        let cause = "the keys of the cluster were replaced after the last backup".to_owned();
+        return Ok(Some(new(HealthState::Warning, cause).with_remedy("write a new one: `muster state backup`")));
+    }
+    if scheduled.is_some() || is_lost_with_this_machine(cluster, context) {
+        return Ok(scheduled);
+    }
+    // It is no warning, which would be notified for every new cluster.
+    let cause = "no backup of the state is recorded, and none is scheduled; `muster state backup` writes one";
+    Ok(Some(new(HealthState::Inactive, cause.to_owned())))
+}
+
+fn is_lost_with_this_machine(cluster: &ClusterRecord, context: &Context) -> bool {
+    let factories = context.factories().unwrap_or_default();
+    cluster.providers().all(|provider| {
+        factories.iter().any(|factory| factory.name() == provider.name && factory.machine_kind().is_local)
+    })
+}
+
+fn new(state: HealthState, cause: String) -> Condition {
+    Condition::new(ResourceKind::Backup, "state", state, cause)
 }
 
 #[cfg(test)]
