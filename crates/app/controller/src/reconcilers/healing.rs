@@ -73,6 +73,11 @@ fn failed_repairs(events: &[Event]) -> BTreeSet<NodeName> {
     left
 }
 
+async fn unready(opened: &Opened) -> Result<BTreeSet<NodeName>, Failure> {
+    let records = opened.nodes().await?.into_iter();
+    Ok(records.filter(|record| record.phase != Phase::Ready).map(|record| record.name).collect())
+}
+
 /// A node that a run removes loses its machine before its record, which is no failure to log.
 async fn omit_removed(judgements: &mut Vec<HealthDecision>, opened: &Opened) -> Result<(), Failure> {
     if judgements.is_empty() {
@@ -121,8 +126,10 @@ impl ClusterReconciler for Healing {
         });
         let mut cluster_health = engine.cluster_health(name, &helping).await?;
         away::leave_out_of_healing(&opened, &mut cluster_health).await?;
+        let unready = if helping.is_empty() { BTreeSet::new() } else { unready(&opened).await? };
         let now = self.now();
-        let (mut judgements, mut helps) = self.with_state(name, |state| state.judge(now, &cluster_health, &rules));
+        let (mut judgements, mut helps) =
+            self.with_state(name, |state| state.judge(now, &cluster_health, &unready, &rules));
         omit_removed(&mut judgements, &opened).await?;
         let resumes = was_interrupted_by_us(&events) && !cluster_health.unfinished.is_empty();
         // The lease of a controller on another machine lasts a while after its end, so a later pass may have to resume its run.
@@ -132,7 +139,7 @@ impl ClusterReconciler for Healing {
             for node in &cluster_health.unfinished {
                 let reason = "the controller stopped while it was working on this node".to_owned();
                 judgements.push(HealthDecision { node: node.clone(), verb: "finish".to_owned(), reason });
-                helps.insert(node.clone(), RepairOrder { help: RepairAction::StartOrCreate, replaces: false });
+                helps.insert(node.clone(), RepairOrder::new(RepairAction::StartOrCreate, false));
             }
         }
         engine.note(name, judgements).await;
@@ -253,9 +260,7 @@ impl Healing {
         let opened = &applied.opened;
         let helping = self.with_state(name, |state| state.helping.clone());
         let moved = self.use_spares(opened, &mut applied.compiled, lost).await;
-        helps.extend(
-            moved.iter().map(|node| (node.clone(), RepairOrder { help: RepairAction::Replace, replaces: true })),
-        );
+        helps.extend(moved.iter().map(|node| (node.clone(), RepairOrder::new(RepairAction::Replace, true))));
         let (ready, reboot) = loop {
             let (orders, reboot) = orders(&helps);
             let ready = opened.engine(COMMAND, orders)?;
@@ -267,8 +272,11 @@ impl Healing {
             // Before this process got the lease, others may have stopped, removed or repaired the nodes.
             let mut again = ready.engine.cluster_health(name, &helping).await?;
             away::leave_out_of_healing(opened, &mut again).await?;
-            let decided = helps.len();
-            helps.retain(|node, _| again.misses(node));
+            let (decided, unready) = (helps.len(), unready(opened).await?);
+            helps.retain(|node, order| {
+                again.misses(node)
+                    || (order.has_returned && again.statements.contains_key(node) && unready.contains(node))
+            });
             if helps.len() == decided {
                 break (ready, reboot);
             }

@@ -16,6 +16,14 @@ pub(super) struct RepairOrder {
     pub(super) help: RepairAction,
     /// Whether the node gets a new machine.
     pub(super) replaces: bool,
+    /// Its agent answers again, and only the state that a failed repair has left remains.
+    pub(super) has_returned: bool,
+}
+
+impl RepairOrder {
+    pub(super) fn new(help: RepairAction, replaces: bool) -> Self {
+        Self { help, replaces, has_returned: false }
+    }
 }
 
 pub(super) type RepairOrders = BTreeMap<NodeName, RepairOrder>;
@@ -45,24 +53,35 @@ pub(super) fn rules(said: &HealingSpec) -> Option<Rules> {
 }
 
 impl HealingState {
-    /// Returns new decisions to log, and the repairs to carry out.
+    /// Returns new decisions to log, and the repairs to carry out. `unready`: the nodes that are not recorded as ready.
     pub(super) fn judge(
         &mut self,
         now: Moment,
         cluster_health: &ClusterHealth,
+        unready: &BTreeSet<NodeName>,
         rules: &Rules,
     ) -> (Vec<HealthDecision>, RepairOrders) {
         let verdicts = self.healer.judge(now, &cluster_health.statements, rules);
         let mut judgements = Vec::new();
         let mut helps = BTreeMap::new();
         for (node, verdict) in &verdicts {
-            if *verdict == Verdict::Well {
+            // An existing host may come back by itself after its repair has failed.
+            let has_returned = *verdict == Verdict::Well
+                && self.helping.contains(node)
+                && unready.contains(node)
+                && cluster_health.statements[node].help_max < RepairAction::Replace;
+            if has_returned {
+                helps.insert(
+                    node.clone(),
+                    RepairOrder { help: RepairAction::StartOrCreate, replaces: false, has_returned },
+                );
+            } else if *verdict == Verdict::Well {
                 self.helping.remove(node);
             }
             if let Verdict::Help(help) = verdict {
                 let replaces =
                     *help == RepairAction::Replace || cluster_health.statements[node].machine == MachineReport::Missing;
-                helps.insert(node.clone(), RepairOrder { help: *help, replaces });
+                helps.insert(node.clone(), RepairOrder::new(*help, replaces));
             }
             let before = self.reported.get(node).unwrap_or(&Verdict::Well);
             // A new end of the same wait is not logged.
@@ -72,7 +91,8 @@ impl HealingState {
             };
             if !same {
                 let reason = format!("{}{}", evidence(&cluster_health.statements[node]), consequence(verdict));
-                judgements.push(HealthDecision { node: node.clone(), verb: verb(verdict).to_owned(), reason });
+                let verb = if has_returned { "finish" } else { verb(verdict) };
+                judgements.push(HealthDecision { node: node.clone(), verb: verb.to_owned(), reason });
             }
         }
         self.reported = verdicts;
@@ -104,6 +124,11 @@ impl HealingState {
 
     pub(super) fn begin(&mut self, now: Moment, helps: &RepairOrders) {
         for (node, order) in helps {
+            if order.has_returned {
+                // If this fails too, the cause is on the node, and another attempt would not help.
+                self.helping.remove(node);
+                continue;
+            }
             self.healer.record_repair(now, node, Repair { help: order.help, replaces: order.replaces });
             self.helping.insert(node.clone());
         }
