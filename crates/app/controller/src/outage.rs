@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use muster_api::{Condition, EVENT_VERSION, Event, EventBody, HealthState};
 use muster_app::error::Failure;
@@ -17,12 +17,15 @@ use muster_types::{OneLine, ResourceKind, RunId, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use crate::notify::{Notification, Target};
+use crate::notify::notification::Notification;
+use crate::notify::target::Target;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_OF_FILES: Duration = Duration::from_secs(15);
 /// For failed notifications, and for asking the other hosts of the database whether one was promoted.
 const RETRY: Duration = Duration::from_secs(5);
+/// How often the targets of the cluster files are read, to have them when the database fails.
+const TARGETS_INTERVAL: Duration = Duration::from_secs(10);
 const UNSENT_MAX: usize = 100;
 /// Exists in the state folder during an outage, so that its end is notified also after a restart.
 const MARK: &str = "database-outage";
@@ -35,20 +38,26 @@ struct Watch {
     context: Context,
     outage: Outage,
     store: Option<Arc<dyn Store>>,
-    targets: Vec<mpsc::Sender<Condition>>,
+    supervisor: Supervisor,
+    /// Each with the queue of its task, which ends when this is dropped.
+    targets: Vec<(Target, mpsc::Sender<Condition>)>,
+    targets_read: Option<Instant>,
     mark: PathBuf,
 }
 
 impl Outage {
     pub(crate) fn watch(supervisor: &Supervisor, targets: Vec<Target>, context: &Context) -> Self {
-        let targets = targets.into_iter().map(|target| {
-            let (sender, unsent) = mpsc::channel(UNSENT_MAX);
-            supervisor.spawn("notifications of outages", OnError::Log, deliver(target, unsent));
-            sender
-        });
-        let (outage, mark) = (Self::default(), context.paths.state.join(MARK));
-        let watch =
-            Watch { context: context.clone(), outage: outage.clone(), store: None, targets: targets.collect(), mark };
+        let outage = Self::default();
+        let mut watch = Watch {
+            context: context.clone(),
+            outage: outage.clone(),
+            store: None,
+            supervisor: supervisor.clone(),
+            targets: Vec::new(),
+            targets_read: None,
+            mark: context.paths.state.join(MARK),
+        };
+        watch.add_targets(targets);
         supervisor.spawn("heartbeat of the database", OnError::Log, watch.run());
         supervisor.spawn("promotions of the database", OnError::Log, follow_promotions(context.clone()));
         outage
@@ -71,6 +80,10 @@ impl Watch {
             let is_file = self.store.is_some() && !backend::is_marked(&self.context.paths);
             sleep(if is_file && !has_failed { INTERVAL_OF_FILES } else { INTERVAL }).await;
             let problem = self.write().await.err().map(|failure| failure.message());
+            if problem.is_none() && self.targets_read.is_none_or(|at| at.elapsed() >= TARGETS_INTERVAL) {
+                // After an error, those that were read before remain.
+                self.read_targets().await.ok();
+            }
 
             // One failure may be that of a single connection.
             match (std::mem::replace(&mut has_failed, problem.is_some()), problem) {
@@ -100,12 +113,36 @@ impl Watch {
         Ok(self.context.documents().remove(MARK)?)
     }
 
+    async fn read_targets(&mut self) -> Result<(), Failure> {
+        let Some(store) = self.store.clone() else { return Ok(()) };
+        let mut found = Vec::new();
+        for cluster in store.clusters().await? {
+            found.extend(Target::of_cluster(&cluster.name, &self.context)?.into_iter().map(|(_, target)| target));
+        }
+        found.retain(|target| !target.is_heartbeat());
+        self.targets.retain(|(target, _)| target.setting().is_none() || found.contains(target));
+        self.add_targets(found);
+        self.targets_read = Some(Instant::now());
+        Ok(())
+    }
+
+    /// A target that several clusters have gets each message once.
+    fn add_targets(&mut self, targets: Vec<Target>) {
+        for target in targets {
+            if self.targets.iter().all(|(known, _)| *known != target) {
+                let (sender, unsent) = mpsc::channel(UNSENT_MAX);
+                self.supervisor.spawn("notifications of outages", OnError::Log, deliver(target.clone(), unsent));
+                self.targets.push((target, sender));
+            }
+        }
+    }
+
     fn announce(&self, condition: &Condition) {
         tracing::warn!("{condition}");
         self.outage.0.store(condition.needs_attention(), Ordering::Relaxed);
-        for target in &self.targets {
+        for (_, queue) in &self.targets {
             // A target that has failed for so long gets the older ones.
-            target.try_send(condition.clone()).ok();
+            queue.try_send(condition.clone()).ok();
         }
     }
 }
@@ -130,7 +167,10 @@ async fn deliver(target: Target, mut unsent: mpsc::Receiver<Condition>) -> Resul
         let events = &[Event { v: EVENT_VERSION, at: Timestamp::now(), run: RunId::new("health"), body }];
         let notification = Notification { version: EVENT_VERSION, cluster: "", text, events, omitted: 0 };
         while let Err(error) = target.send(&notification).await {
-            tracing::warn!("{} has failed: {error:#}", target.name());
+            tracing::warn!("{} has failed: {}", target.name(), error.problem);
+            if error.is_partly_sent || unsent.is_closed() {
+                break;
+            }
             sleep(RETRY).await;
         }
     }

@@ -37,6 +37,7 @@ pub use sandbox::{Sandbox, images};
 pub use scale::{count, figure, skipped};
 pub use servers::http_mock::{HttpMock, Received};
 pub use servers::kubernetes;
+pub use servers::mail::{Mail, MailSecurity, MailServer};
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
 pub use ssh_hosts::{Imitation, SshHosts, TOOLS, UsedHost};

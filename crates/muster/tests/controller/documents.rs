@@ -86,7 +86,7 @@ const COMMANDS: [(&str, &str); 66] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 30] = [
+const ELSEWHERE: [&str; 31] = [
     "chaos",
     "chaos-line",
     "data-check",
@@ -104,6 +104,7 @@ const ELSEWHERE: [&str; 30] = [
     "metal-discover",
     "metal-rollback",
     "node-update-dry-run",
+    "notify-test",
     "play",
     "recipe-add",
     "recipe-connect",

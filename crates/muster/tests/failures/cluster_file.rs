@@ -36,7 +36,7 @@ const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 7] = [
 ];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 40] = [
+const PLACES: [KeyContext; 43] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -61,6 +61,13 @@ const PLACES: [KeyContext; 40] = [
         "cluster: demo\ngroups: { web: {} }\nschedules: { nightly: { @ } }",
         &["cron: '@daily'", "command: make"],
     ),
+    place("`notify`", "cluster: demo\ngroups: { web: {} }\nnotify: { @ }", &[]),
+    place(
+        "`notify.mail`",
+        "cluster: demo\ngroups: { web: {} }\nsecrets: { smtp: env:SMTP }\nnotify: { mail: { @ } }",
+        &["to: ada@example.org", "server: smtp://mail", "user: ada", "password: smtp"],
+    ),
+    place("`notify.heartbeat`", "cluster: demo\ngroups: { web: {} }\nnotify: { heartbeat: { @ } }", &["url: URL"]),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.rollout`", "rollout: { @ }", &[]),

@@ -41,6 +41,11 @@ pub fn unobservable(reason: &str) -> Condition {
         .with_remedy("check the connection to its provider, and the credentials")
 }
 
+/// Stands for a condition that is no longer observed.
+pub fn ended(gone: &Condition) -> Condition {
+    Condition::new(gone.kind, &gone.name, HealthState::Inactive, "this condition no longer applies")
+}
+
 impl<'a> Recorder<'a> {
     pub async fn begin(store: &'a dyn Store, cluster: &'a ClusterRecord) -> Result<Self, StoreError> {
         let documents = store.documents().cluster(&cluster.name);
@@ -121,9 +126,7 @@ fn compare(previous: &[Condition], observed: &mut [Condition], now: Timestamp) -
         recorded.push(condition.clone());
     }
     for gone in known.into_values().filter(|gone| gone.needs_attention()) {
-        let condition =
-            Condition::new(gone.kind, &gone.name, HealthState::Inactive, "this condition no longer applies");
-        events.push(EventBody::Health { condition, previous: Some(gone.state) });
+        events.push(EventBody::Health { condition: ended(gone), previous: Some(gone.state) });
     }
     (recorded, events)
 }

@@ -6,6 +6,7 @@ pub mod certificates;
 mod expiry;
 mod hosts;
 pub mod learning;
+pub mod notify;
 pub mod people;
 mod ports;
 pub(crate) mod resource;
@@ -39,6 +40,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         Kind::State => Some(&state::State),
         Kind::Certificates => Some(&certificates::Certificates),
         Kind::Schedules => Some(&schedules::TaskSchedules),
+        Kind::Notifications => Some(&notify::Notifications),
         Kind::Ports => Some(&ports::Ports),
         Kind::Workers => Some(&workers::Workers),
         Kind::Services => Some(&services::Services),

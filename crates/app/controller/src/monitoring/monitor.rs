@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use muster_api::StatusDocument;
+use muster_api::{HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp};
@@ -37,8 +37,18 @@ pub(crate) struct Monitor {
     pub(super) context: Context,
     state: Watched,
     clusters: Arc<Mutex<BTreeMap<ClusterName, Arc<Samples>>>>,
-    /// Whether the last measurement for the history has succeeded.
-    observable: Arc<Mutex<BTreeMap<ClusterName, bool>>>,
+    observations: Arc<Mutex<BTreeMap<ClusterName, Observation>>>,
+}
+
+/// The last measurement for the history.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Observation {
+    pub(crate) at: Timestamp,
+    has_succeeded: bool,
+    /// The nodes whose agents should answer and do not, each with the first such measurement.
+    pub(crate) silent: BTreeMap<String, Timestamp>,
+    /// Whether a run is changing a node.
+    pub(crate) is_changing: bool,
 }
 
 #[derive(Default)]
@@ -57,6 +67,24 @@ struct Latest {
     written: watch::Receiver<()>,
 }
 
+impl Observation {
+    /// `sample` is `None` if the measurement has failed.
+    fn update(&mut self, sample: Option<&Sample>) {
+        self.has_succeeded = sample.is_some();
+        let Some(Sample { at, status, .. }) = sample else {
+            self.at = Timestamp::now();
+            return;
+        };
+        let of_nodes = status.conditions.iter().filter(|condition| condition.kind == ResourceKind::Node);
+        let states: BTreeMap<&str, HealthState> = of_nodes.map(|it| (it.name.as_str(), it.state)).collect();
+        let silent = status.nodes.iter().filter(|node| node.agent.is_none()).map(|node| node.name.as_str());
+        let silent = silent.filter(|node| states.get(node).is_some_and(|state| *state >= HealthState::Changing));
+        self.silent = silent.map(|node| (node.to_owned(), *self.silent.get(node).unwrap_or(at))).collect();
+        self.is_changing = states.values().any(|state| *state == HealthState::Changing);
+        self.at = *at;
+    }
+}
+
 impl Samples {
     fn younger_than(&self, age: Duration) -> Option<Latest> {
         self.latest.lock().clone().filter(|latest| latest.sample.finished.elapsed() < age)
@@ -65,7 +93,7 @@ impl Samples {
 
 impl Monitor {
     pub(super) fn new(context: &Context, state: &Watched) -> Self {
-        Self { context: context.clone(), state: state.clone(), clusters: Arc::default(), observable: Arc::default() }
+        Self { context: context.clone(), state: state.clone(), clusters: Arc::default(), observations: Arc::default() }
     }
 
     /// Returns the latest sample at once, unless it is the one of the time `after`: then waits for the next.
@@ -97,7 +125,7 @@ impl Monitor {
     /// Adds the current load of a cluster and its nodes to their history.
     pub(crate) async fn record(&self, cluster: &ClusterName) -> Result<(), Failure> {
         let sample = self.measure(cluster, VIEWER_INTERVAL * 2, Purpose::History).await;
-        self.observable.lock().insert(cluster.clone(), sample.is_ok());
+        self.observations.lock().entry(cluster.clone()).or_default().update(sample.as_deref().ok());
         let sample = sample?;
         // Its folder is about to be deleted.
         if self.state.store.cluster(cluster).await?.is_none_or(|record| record.removing) {
@@ -111,7 +139,19 @@ impl Monitor {
 
     pub(crate) fn forget(&self, cluster: &ClusterName) {
         self.clusters.lock().remove(cluster);
-        self.observable.lock().remove(cluster);
+        self.observations.lock().remove(cluster);
+    }
+
+    pub(crate) fn observation(&self, cluster: &ClusterName) -> Option<Observation> {
+        self.observations.lock().get(cluster).cloned()
+    }
+
+    /// Whether a failure in the cluster would be noticed here.
+    pub(crate) fn is_watching(&self, cluster: &ClusterName) -> bool {
+        let latest = self.clusters.lock().get(cluster).and_then(|samples| samples.younger_than(AGE_MAX));
+        latest.is_some_and(|latest| !has_other_owner(&latest.sample.status))
+            && self.observation(cluster).is_some_and(|last| last.has_succeeded)
+            && !self.state.outage.is_under_way()
     }
 
     fn latest(&self) -> Vec<Latest> {
@@ -121,9 +161,9 @@ impl Monitor {
     /// Also those whose measurement hangs.
     fn unobservable(&self, latest: &[Latest]) -> Vec<ClusterName> {
         let measured: BTreeSet<&ClusterName> = latest.iter().map(|latest| &latest.sample.status.cluster).collect();
-        let mut all = self.observable.lock().clone();
-        all.retain(|cluster, has_succeeded| {
-            self.state.outage.is_under_way() || !*has_succeeded || !measured.contains(cluster)
+        let mut all = self.observations.lock().clone();
+        all.retain(|cluster, last| {
+            self.state.outage.is_under_way() || !last.has_succeeded || !measured.contains(cluster)
         });
         all.into_keys().collect()
     }
@@ -135,10 +175,10 @@ impl Monitor {
         }
         let latest = self.latest();
         let is_out_of_reach = |Latest { sample, .. }: &Latest| {
-            let StatusDocument { nodes, conditions, .. } = &sample.status;
+            let nodes = &sample.status.nodes;
             let is_silent =
                 nodes.iter().all(|node| node.agent.is_none()) && nodes.iter().any(|node| node.phase == Phase::Failed);
-            is_silent || conditions.iter().any(|it| it.key() == (ResourceKind::File, "owner"))
+            is_silent || has_other_owner(&sample.status)
         };
         if latest.iter().any(is_out_of_reach) || !self.unobservable(&latest).is_empty() {
             return Ok("warning: a cluster cannot be observed, or has another owner\n".to_owned());
@@ -172,6 +212,10 @@ impl Monitor {
         *samples.latest.lock() = Some(Latest { sample: Arc::clone(&sample), written });
         Ok(sample)
     }
+}
+
+fn has_other_owner(status: &StatusDocument) -> bool {
+    status.conditions.iter().any(|it| it.key() == (ResourceKind::File, "owner"))
 }
 
 /// The history file of a node, or of the whole cluster.

@@ -9,8 +9,10 @@ mod expiry;
 mod fencing;
 mod healing;
 mod healing_state;
+mod heartbeat;
 mod history;
 mod interruptions;
+mod messages;
 mod notifications;
 mod scaling;
 mod slurm;
@@ -42,6 +44,7 @@ use muster_stdx::{OnError, Supervisor};
 use muster_store::ClusterRecord;
 use muster_types::ClusterName;
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
 use tokio_util::sync::CancellationToken;
 
 use crate::state_watch::Watched;
@@ -99,6 +102,11 @@ pub(super) fn add(
     queue: &TaskQueue,
     options: &Options,
 ) -> Result<(), Failure> {
+    let monitor = monitoring::add(controller, context, state, queue);
+    let failures = Counter::default();
+    let meaning = "Failed attempts to send changes of health";
+    controller.metrics().register("notification_failures", meaning, failures.clone());
+
     let mut all: Vec<Arc<dyn ClusterReconciler>> = vec![
         Arc::new(expiry::Expiry { paths: context.paths.clone() }),
         Arc::new(certificates::Certificates),
@@ -109,13 +117,15 @@ pub(super) fn add(
         Arc::new(slurm::Slurm),
         Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
-        Arc::new(history::History(monitoring::add(controller, context, state, queue))),
+        Arc::new(history::History(monitor.clone())),
+        Arc::new(messages::Messages::new(monitor.clone(), failures.clone())),
+        Arc::new(heartbeat::Heartbeats::new(monitor, failures.clone())),
     ];
     if context.shared()?.is_some() {
         all.push(Arc::new(switchover::Switchover));
     }
-    for notifications in notifications::Notifications::all(controller, options.notify.targets()?) {
-        all.push(Arc::new(notifications));
+    for target in options.notify.targets()? {
+        all.push(Arc::new(notifications::Notifications::new(target, failures.clone())));
     }
     run(controller, Clusters::new(context, state, options.dry_run), all);
     Ok(())

@@ -3,6 +3,7 @@
 
 pub(crate) mod http_mock;
 pub mod kubernetes;
+pub(crate) mod mail;
 pub(crate) mod postgres;
 
 use std::io::{Read as _, Write as _};

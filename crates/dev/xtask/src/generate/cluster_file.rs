@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 24] = [
+const PAGES: [(&str, &str); 25] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
@@ -45,6 +45,7 @@ const PAGES: [(&str, &str); 24] = [
     ("include", "../guides/cluster-files.md#what-several-clusters-share"),
     ("keep", "../concepts/recipes.md#keep"),
     ("mounts", "../guides/local.md"),
+    ("notify", "../guides/notifications.md"),
     ("on", "../guides/members.md#programs-that-events-start"),
     ("profiles", "../guides/cluster-files.md#one-file-for-several-sizes"),
     ("provider", "../guides/cluster-files.md#several-providers"),

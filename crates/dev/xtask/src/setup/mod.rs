@@ -62,6 +62,9 @@ pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
     if areas.contains(&Area::Data) {
         missing.extend(tools::SWIFT.missing().into_iter().chain(tools::missing_minio()));
     }
+    if areas.contains(&Area::Hosts) {
+        missing.extend(tools::AIOSMTPD.missing());
+    }
     if areas.contains(&Area::Metal) {
         missing.extend(tools::SUSHY.missing());
     }

@@ -18,6 +18,8 @@ pub(super) const MKDOCS: PythonTools =
     PythonTools { name: "mkdocs", packages: &["mkdocs==1.6.1", "mkdocs-material==9.8.3"] };
 /// The S3 server of the tests.
 pub(super) const SWIFT: PythonTools = PythonTools { name: "swift", packages: &["swift==2.38.3"] };
+/// The mail server of the tests.
+pub(super) const AIOSMTPD: PythonTools = PythonTools { name: "aiosmtpd", packages: &["aiosmtpd==1.4.6"] };
 /// The Redfish server of the rack.
 pub(super) const SUSHY: PythonTools = PythonTools { name: "sushy", packages: &["sushy-tools==2.2.0"] };
 

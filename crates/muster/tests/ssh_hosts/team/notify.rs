@@ -1,1 +1,349 @@
 //! Sends mail, webhooks and heartbeats, and reports missing backups.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use muster_testkit::{Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, wait_for};
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::lab::{Lab, PATIENCE, assert_says};
+
+const ANY_PORT: &str = "127.0.0.1:0";
+
+/// Accepts all requests, except for the path `/gone`.
+struct WebServer {
+    mock: HttpMock,
+    requests: Arc<Mutex<Vec<Received>>>,
+}
+
+impl WebServer {
+    fn start() -> Self {
+        let requests: Arc<Mutex<Vec<Received>>> = Arc::default();
+        let received = Arc::clone(&requests);
+        let mock = HttpMock::start(ANY_PORT, move |request| {
+            received.lock().push(request.clone());
+            (if request.path == "/gone" { 404 } else { 200 }, Vec::new())
+        });
+        Self { mock, requests }
+    }
+
+    fn bodies(&self, path: &str) -> Vec<String> {
+        let requests = self.requests.lock();
+        let bodies = requests.iter().filter(|request| request.path == path);
+        bodies.map(|request| String::from_utf8_lossy(&request.body).into_owned()).collect()
+    }
+
+    fn wait_more(&self, path: &str, more: usize) {
+        let wanted = self.bodies(path).len() + more;
+        wait_for(path, PATIENCE, || (self.bodies(path).len() >= wanted).then_some(()));
+    }
+}
+
+fn serve(lab: &Lab, options: &[&str]) -> Running {
+    let mut controller = lab.sandbox.start(&[&["serve", "--jsonl", "--listen", ANY_PORT], options].concat());
+    assert!(controller.wait_line(PATIENCE, |_| true).is_some(), "{}", controller.stderr());
+    controller
+}
+
+/// Null if the status has none.
+fn condition(status: &Output, kind: &str, name: &str) -> Value {
+    let all = status.json()["conditions"].as_array().unwrap().clone();
+    all.into_iter().find(|found| found["kind"] == kind && found["name"] == name).unwrap_or_default()
+}
+
+fn wait_condition(lab: &Lab, kind: &str, name: &str, state: &str) -> Value {
+    wait_for(&format!("{kind}/{name} to be {state}"), PATIENCE, || {
+        Some(condition(&lab.muster("status --json"), kind, name)).filter(|found| found["state"] == state)
+    })
+}
+
+/// The failures that the controller has reported, and its unsent messages.
+fn outbox(lab: &Lab) -> Value {
+    lab.sandbox.documents().json("clusters/lab/notify-outbox").unwrap().unwrap_or_default()
+}
+
+fn backups(lab: &Lab) -> Vec<PathBuf> {
+    let entries = fs_err::read_dir(lab.sandbox.work().join("backups")).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "muster-backup")).collect()
+}
+
+fn serve_with_backups(lab: &Lab, every: &str) -> Running {
+    lab.run(&["sh", "-c", "umask 077; seq 40 >key"]).success();
+    serve(lab, &["--backup-to", "./backups", "--backup-key-file", "key", "--backup-every", every])
+}
+
+#[test]
+fn targets_are_set_changed_and_removed() {
+    let lab = Lab::new(1);
+    let (first, second, web) = (MailServer::start(ANY_PORT), MailServer::start(ANY_PORT), WebServer::start());
+    let url = web.mock.url();
+    lab.sandbox.write("hook", &format!("{url}/private-path"));
+    let describe = |notify: &str| {
+        lab.describe_with(&format!("secrets: {{ chat: file:hook }}\nnotify: {{ {notify} }}"), "", "hosts: [a1]");
+    };
+
+    describe(&format!("mail: {{ to: ada@example.org, server: '{}' }}, webhooks: [chat]", first.url()));
+    let expected =
+        ["notify.mail", "mail to ada@example.org", "the secret `chat`", "no controller runs", "no `heartbeat`"];
+    assert_says(&lab.muster("plan").success(), &expected);
+    let copy = lab.muster("plan --provider local --name copy --image host").success();
+    assert!(!copy.stdout.contains("notify") && !copy.stderr.contains("heartbeat"), "{copy}");
+    lab.muster("up").success();
+    assert_says(&lab.muster("status").success(), &["file/notify.mail", "no controller runs"]);
+
+    let controller = serve(&lab, &[]);
+    let tested = lab.muster("notify test --json").success();
+    assert_eq!(tested.json()["targets"][1]["name"], "notify.webhook-1");
+    assert!(!tested.stdout.contains("private-path"), "{tested}");
+    assert!(first.mails()[0].subject.starts_with("lab: this is a test"), "{:?}", first.mails());
+    assert!(web.bodies("/private-path")[0].contains("this is a test"));
+    wait_condition(&lab, "file", "notify.mail", "healthy");
+
+    let mail = format!("to: [ada@example.org, bob@example.org], from: lab@example.org, server: '{}'", second.url());
+    describe(&format!("mail: {{ {mail} }}, webhooks: '{url}/gone', heartbeat: {{ url: '{url}/ping', every: 1s }}"));
+    let changed = lab.muster("up").success();
+    assert_says(&changed, &["notify.heartbeat", "bob@example.org"]);
+    assert!(!changed.stderr.contains("warning"), "{changed}");
+    lab.muster("plan --detailed-exitcode").success();
+    web.wait_more("/ping", 3);
+    assert_says(&lab.muster("notify test").exits(3), &["sent", "the webhook answered 404"]);
+    let [mail] = &second.mails()[..] else { panic!("{:?}", second.mails()) };
+    assert_eq!((mail.from.as_str(), mail.to.len(), first.mails().len()), ("lab@example.org", 2, 1));
+    assert_says(&lab.muster("status").success(), &["answered 404", "then run `muster notify test`"]);
+
+    lab.describe("hosts: [a1]");
+    assert_says(&lab.muster("up").success(), &["no longer sends mail", "no longer sends a heartbeat"]);
+    assert_says(&lab.muster("notify test").exits(64), &["has no notifications"]);
+    assert!(!lab.muster("status").success().stdout.contains("notify"));
+    assert!(!lab.sandbox.documents().contains("clusters/lab/notify").unwrap());
+    controller.kill();
+}
+
+#[test]
+fn a_dead_host_gives_one_mail_and_one_when_it_is_back() {
+    let lab = Lab::new(2);
+    let (mut server, web) = (MailServer::start(ANY_PORT), WebServer::start());
+    let (config, url) = (lab.hosts.config(), web.mock.url());
+    let file = format!(
+        "cluster: lab
+ssh: {{ config: {} }}
+groups:
+  store: {{ hosts: [a1] }}
+  client: {{ hosts: [a2], needs: [store], health: {{ command: \"bash -c '</dev/tcp/10.91.0.11/22'\" }} }}
+notify:
+  mail: {{ to: admins@example.org, server: '{}' }}
+  webhooks: ['{url}/hook']
+  heartbeat: {{ url: '{url}/ping', every: 1s }}
+",
+        config.display(),
+        server.url()
+    );
+    lab.sandbox.write("cluster.yaml", &file);
+    lab.muster("up").success();
+    let controller = serve(&lab, &[]);
+    web.wait_more("/ping", 1);
+
+    // Only the controller observes until it has tried to send.
+    server.stop();
+    lab.take_offline("a1");
+    web.wait_more("/hook", 1);
+    wait_condition(&lab, "file", "notify.mail", "warning");
+    wait_condition(&lab, "node", "client-1", "failed");
+    wait_for("an attempt to heal", PATIENCE, || lab.muster("audit").stdout.contains("repair store-1").then_some(()));
+    controller.kill();
+
+    let controller = serve(&lab, &[]);
+    server.restart();
+    let mail = &server.wait_mails(1)[0];
+    assert!(
+        mail.subject.starts_with("lab: node/store-1: ") && mail.body.contains("Remedy for node/store-1"),
+        "{mail:?}"
+    );
+    wait_condition(&lab, "file", "notify.mail", "healthy");
+    controller.kill();
+
+    let controller = serve(&lab, &[]);
+    // These outlast two observations.
+    web.wait_more("/ping", 20);
+    lab.bring_online("a1");
+    let mail = &server.wait_mails(2)[1];
+    assert_eq!(mail.subject, "lab: node/store-1: healthy: it is ready");
+    lab.muster("status").success();
+    wait_for("nothing left to send", PATIENCE, || {
+        (outbox(&lab) == serde_json::json!({"incidents": [], "unsent": []})).then_some(())
+    });
+    controller.kill();
+    assert_eq!((server.mails().len(), web.bodies("/hook").len()), (2, 2), "{:#?}", server.mails());
+}
+
+#[test]
+fn a_host_that_returns_with_its_agent_is_reported_as_back() {
+    let lab = Lab::new(1);
+    let server = MailServer::start(ANY_PORT);
+    lab.describe_with(&format!("notify: {{ mail: {{ to: ada@lab, server: '{}' }} }}", server.url()), "", "hosts: [a1]");
+    lab.muster("up").success();
+    let controller = serve(&lab, &[]);
+
+    let route = |verb: &str| lab.run(&["ip", "route", verb, "unreachable", "10.91.0.11"]).success();
+    route("add");
+    server.wait_mails(1);
+    wait_for("a failed repair", PATIENCE, || controller.stderr().contains("could not be repaired").then_some(()));
+    route("del");
+    assert_eq!(server.wait_mails(2)[1].subject, "lab: node/web-1: healthy: it is ready");
+    lab.muster("status").success();
+}
+
+#[test]
+fn the_heartbeat_stops_when_another_computer_takes_the_cluster_over() {
+    let lab = Lab::new(1);
+    let web = WebServer::start();
+    let notify = format!("notify: {{ heartbeat: {{ url: '{}/ping', every: 1s }} }}", web.mock.url());
+    lab.describe_with(&notify, "", "hosts: [a1]");
+    lab.muster("up").success();
+    lab.muster("state backup saved").success();
+    let controller = serve(&lab, &[]);
+    web.wait_more("/ping", 2);
+
+    let other = Sandbox::new(crate::program());
+    other.muster(&["state", "restore", "--yes", lab.sandbox.work().join("saved").to_str().unwrap()]).success();
+    let mut last = (0, Instant::now());
+    wait_for("ten missing heartbeats", PATIENCE, || {
+        let count = web.bodies("/ping").len();
+        if count != last.0 {
+            last = (count, Instant::now());
+        }
+        (last.1.elapsed().as_secs() >= 10).then_some(())
+    });
+    assert!(controller.is_running());
+    wait_condition(&lab, "file", "owner", "warning");
+}
+
+#[test]
+fn a_password_is_sent_only_with_verified_tls() {
+    let (certificate, unknown) = (Certificate::new(), Certificate::new());
+    let mut lab = Lab::new(1);
+    let trusted = certificate.file().display().to_string();
+    lab.sandbox = Sandbox::new(crate::program()).with_variable("SSL_CERT_FILE", trusted);
+    lab.sandbox.write("password", MailServer::PASSWORD);
+    let test = |scheme: &str, security, keys: &str| {
+        let server = MailServer::with_security(ANY_PORT, security);
+        let mail = format!("server: '{scheme}://localhost:{}', {keys}", server.port());
+        lab.describe_with(
+            &format!("secrets: {{ smtp: file:password }}\nnotify: {{ mail: {{ {mail} }} }}"),
+            "",
+            "hosts: [a1]",
+        );
+        lab.muster("up").success();
+        (lab.muster("notify test"), server)
+    };
+
+    let login = "to: ada@example.org, user: lab@example.org, password: smtp";
+    for (scheme, security) in
+        [("smtp", MailSecurity::StartTls(&certificate)), ("smtps", MailSecurity::Tls(&certificate))]
+    {
+        let (output, server) = test(scheme, security, login);
+        output.success();
+        let mail = &server.mails()[0];
+        assert_eq!((mail.user.as_deref(), mail.from.as_str()), (Some("lab@example.org"), "lab@example.org"));
+        assert!(mail.is_encrypted);
+    }
+    for (security, reason) in [(MailSecurity::None, "STARTTLS"), (MailSecurity::StartTls(&unknown), "certificate")] {
+        let (output, server) = test("smtp", security, login);
+        assert_says(&output.exits(1), &[reason]);
+        assert_eq!((server.passwords_received(), server.mails().len()), (0, 0));
+    }
+
+    // Neither an unknown certificate nor an unknown recipient keeps a mail without a password from the others.
+    let (output, server) = test("smtp", MailSecurity::StartTls(&unknown), "to: [unknown@example.org, ada@example.org]");
+    assert_says(&output.exits(1), &["only some recipients", "(550)"]);
+    let [mail] = &server.mails()[..] else { panic!("{:?}", server.mails()) };
+    assert!(mail.is_encrypted && mail.to == ["ada@example.org"], "{mail:?}");
+}
+
+#[test]
+fn mistakes_in_the_section_are_named() {
+    let sandbox = Sandbox::new(crate::program());
+    for (notify, message) in [
+        ("mail: { server: 'smtp://mail' }", "has no `to`"),
+        ("mail: { to: ada, server: 'smtp://mail' }", "must be a mail address"),
+        ("mail: { to: ada@lab, server: mail }", "`server` must be"),
+        ("mail: { to: ada@lab, server: 'smtp://mail', user: ada }", "has no `password`"),
+        ("mail: { to: ada@lab, server: 'smtp://mail', user: ada, password: word }", "needs the name of a secret"),
+        ("webhooks: [chat]", "needs the name of a secret"),
+        ("webhooks: ['https://ada:word@chat/']", "without a user name"),
+        ("heartbeat: { url: 'https://checks/', every: 10ms }", "at least 1s"),
+    ] {
+        sandbox.write("cluster.yaml", &format!("cluster: lab\ngroups: {{ web: {{}} }}\nnotify: {{ {notify} }}\n"));
+        let output = sandbox.muster(&["validate"]).exits(65);
+        assert_says(&output, &[message]);
+    }
+}
+
+#[test]
+fn a_backup_from_before_a_rotation_is_reported_and_its_hosts_get_new_keys() {
+    let lab = Lab::new(2);
+    lab.describe("hosts: [a1, a2]");
+    lab.muster("up").success();
+    let backup_state = || condition(&lab.muster("status --json").success(), "backup", "state");
+    assert_says(&lab.muster("status").success(), &["no backup of the state is recorded"]);
+    lab.muster("state backup old").success();
+    assert_eq!(backup_state(), Value::Null);
+    let first_key = lab.sandbox.documents().text("clusters/lab/pki/ca.key").unwrap();
+
+    lab.muster("access rotate --yes").success();
+    assert_eq!(backup_state()["state"], "warning");
+    assert_says(&lab.muster("state verify old").success(), &["lacks the current keys of cluster lab"]);
+
+    let controller = serve_with_backups(&lab, "24h");
+    wait_condition(&lab, "backup", "state", "healthy");
+    wait_for("the first backup", PATIENCE, || backups(&lab).pop());
+    lab.muster("access rotate --yes").success();
+    wait_for("a backup with the new keys", PATIENCE, || {
+        let verified = lab.muster("state verify --key-file key");
+        (verified.code == 0 && !verified.stderr.contains("lacks")).then_some(())
+    });
+    controller.kill();
+
+    lab.sandbox.use_state_home("other");
+    assert_says(&lab.muster("state restore old --yes").success(), &["muster state adopt --file FILE"]);
+    assert_says(&lab.muster("state adopt --file cluster.yaml").exits(64), &["refuse the keys of this state"]);
+    lab.muster("state adopt --file cluster.yaml --yes").success();
+    lab.muster("exec * -- true").success();
+    lab.muster("plan --detailed-exitcode").success();
+    assert_ne!(lab.sandbox.documents().text("clusters/lab/pki/ca.key").unwrap(), first_key);
+    assert_eq!(backup_state()["state"], "warning");
+    lab.muster("state adopt --file cluster.yaml").success();
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn backups_that_vanish_are_a_warning_until_they_return() {
+    let lab = Lab::new(0);
+    let controller = serve_with_backups(&lab, "3s");
+    let wait_state = |state: &str| {
+        wait_for(state, PATIENCE, || {
+            let info = lab.muster("state info --json").success().any_json();
+            (info["backups"]["state"] == state && !info["backup_at"].is_null()).then_some(info)
+        })
+    };
+    let (folder, disk) = (lab.sandbox.work().join("backups"), lab.sandbox.work().join("disk"));
+    wait_state("healthy");
+    controller.kill();
+
+    fs_err::rename(&folder, &disk).unwrap();
+    let controller = serve_with_backups(&lab, "3s");
+    wait_for("two further backups", PATIENCE, || (backups(&lab).len() > 1).then_some(()));
+    let info = wait_state("warning");
+    assert!(info["backups"]["cause"].as_str().unwrap().contains("have vanished"), "{info}");
+    controller.kill();
+
+    fs_err::remove_dir_all(&folder).unwrap();
+    fs_err::rename(&disk, &folder).unwrap();
+    let before = backups(&lab).len();
+    let controller = serve_with_backups(&lab, "24h");
+    wait_state("healthy");
+    wait_for("a backup in place of the hidden ones", PATIENCE, || (backups(&lab).len() > before).then_some(()));
+    controller.kill();
+}

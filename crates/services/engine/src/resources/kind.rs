@@ -39,6 +39,8 @@ kinds! {
     State,
     Certificates,
     Schedules,
+    /// The targets in the section `notify`.
+    Notifications,
     Ports,
     Workers,
     /// The access that `muster access end` has ended.

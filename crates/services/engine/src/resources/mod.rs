@@ -13,6 +13,7 @@ pub(crate) mod expiry;
 mod firewall;
 pub(crate) mod kind;
 mod networks;
+pub mod notify;
 pub(crate) mod orders;
 pub(crate) mod resource;
 pub(crate) mod reverted_ports;
@@ -49,6 +50,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         | Kind::State
         | Kind::Certificates
         | Kind::Schedules
+        | Kind::Notifications
         | Kind::Ports
         | Kind::Workers
         | Kind::People

@@ -166,7 +166,7 @@ fn name_in_queue(cluster: &ClusterName, name: &str) -> String {
     format!("{cluster}/{name}")
 }
 
-fn has_controller(context: &Context) -> bool {
+pub(super) fn has_controller(context: &Context) -> bool {
     match context.shared() {
         Ok(Some(server)) => Controllers::read(&server).is_ok_and(|controllers| controllers.active().is_some()),
         _ => UnixStream::connect(ControllerDir::of(&context.paths).socket).is_ok(),

@@ -9,6 +9,7 @@ use muster_volume::{Definition, Volumes};
 use crate::compile::{Compiled, Options};
 use crate::members::networks::Networks;
 use crate::members::vpn::VpnSection;
+use crate::notify::Notify;
 use crate::schedules::Schedules;
 
 /// Stands for systems that sandbox nodes cannot have, or that the file does not name.
@@ -52,7 +53,7 @@ pub(in crate::compile) fn isolate(
     }
 
     // Tasks of schedules would run on the workers of real clusters.
-    for key in [Schedules::KEY, Volumes::KEY, VpnSection::KEY] {
+    for key in [Schedules::KEY, Notify::KEY, Volumes::KEY, VpnSection::KEY] {
         spec.blocks.remove(key);
     }
     spec.blocks.entry(LOCAL.to_owned()).and_modify(remove_uplink);

@@ -1,0 +1,7 @@
+//! Tells people about failures; see `docs/decisions/0127-notifications.md`.
+
+pub(crate) mod incidents;
+mod mail;
+pub(crate) mod notification;
+pub(crate) mod target;
+pub mod trial;
