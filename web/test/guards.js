@@ -77,6 +77,7 @@ export async function markupStaysText({ page, dialog }) {
   await page.getByLabel("Person").fill("ada");
   await press(page, "Search");
   await see(page, "ada-phone");
+  await see(page, "Other SSH keys");
   await inspect(page);
   await go(page, "clusters/markup/nodes/check-1");
   await press(page, "Run command");

@@ -1,4 +1,4 @@
-// Finds kept items, drift, a failed service and an unmounted volume, looks at transfers, and revokes a certificate.
+// Finds kept items, drift, a failed service, an unmounted volume and a full disk, looks at transfers, and revokes a certificate.
 
 import assert from "node:assert/strict";
 import { go, inspect, muster, openPage, press, root, see, serve, startServer, test, visit, write } from "./support.js";
@@ -10,6 +10,7 @@ services:
   mail: { command: sleep 9999 }
 `;
 const FSTAB = "/dev/scans/data /srv/scans auto defaults,nofail,x-systemd.device-timeout=10min 0 2";
+const FILL = "echo work /srv/work tmpfs size=1m >>/etc/fstab && fallocate -l 1000k /srv/work/big";
 
 await test(async (browser) => {
   write("cluster.yaml", FILE.replace("tags:", "files: { /etc/notice: text }, tags:"));
@@ -47,6 +48,8 @@ await test(async (browser) => {
   await inspect(page);
   await visit(page, "Health");
   await see(page, "certificate/ca");
+  await muster("exec", "app-2", "--", "sh", "-c", `mkdir /srv/work && mount -t tmpfs -o size=1m work /srv/work && ${FILL}`);
+  await see(page.getByRole("row", { name: "disk/srv/work@app-2" }), "full");
   await inspect(page);
   await visit(page, "Events");
   await see(page, "service/wiki: failed");

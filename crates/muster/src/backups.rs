@@ -90,7 +90,7 @@ fn place(target: &str) -> Result<String, Failure> {
     muster_storage::Location::absolute(target).map_err(crate::storage::failure)
 }
 
-fn parse_interval(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = parse_duration(text)?;
     let fits = (Duration::from_secs(1)..=Duration::from_hours(366 * 24)).contains(&interval);
     if fits { Ok(interval) } else { Err("use a duration from 1s to 366d".to_owned()) }

@@ -80,6 +80,7 @@ pub(crate) struct Execution {
     /// Whether it only prints, and so stops when its output is closed.
     pub(crate) ends_with_reader: bool,
     pub(crate) log: Log,
+    pub(crate) host_step: HostStep,
     /// What the audit log says. `None` if it is read-only, or if its run is logged with the cluster's events.
     pub(crate) order: Option<AuditedCommand>,
 }
@@ -94,6 +95,7 @@ impl Execution {
             input: Input::Answers,
             ends_with_reader: false,
             log: Log::Nothing,
+            host_step: HostStep::None,
             order: None,
         }
     }
@@ -120,6 +122,22 @@ impl Route {
             Self::Look(permission) | Self::Change(permission) => Some(permission),
         }
     }
+}
+
+/// What the client does itself if its controller is one that `muster state move` has installed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HostStep {
+    None,
+    /// It says which hosts of the cluster file the controller cannot log in to.
+    NameNewHosts,
+    /// It gives the controller access to them.
+    IntroduceHosts,
+    /// It updates the controller first.
+    Upgrade,
+    /// It waits for the controller if the command reboots its host.
+    AwaitRestart,
+    /// It does all the work, as root on the controller's host.
+    Backup,
 }
 
 /// What a command reads from standard input.

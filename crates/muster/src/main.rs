@@ -15,15 +15,18 @@ mod storage;
 
 use std::process::ExitCode;
 
+use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::logins;
 use muster_cluster::state::lock_wait::LockWait;
 use muster_console::context::CommandContext;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::{Log, start_log, with_runtime};
 
 use crate::cli::Command;
+use crate::declaration::Route;
 use crate::providers::REGISTRY;
 use crate::remote::Executor;
 
@@ -82,16 +85,24 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
             controller: global.context.clone(),
             printer: printer.clone(),
         };
-        if let Executor::Controller(answering) = Executor::choose(global, execution.route)?
+        if let Executor::Controller(answering) = Executor::choose(global, &execution)?
             && let Some(status) = Box::pin(remote::run(&answering, &execution, context)).await?
         {
             return Ok(status);
         }
-        if execution.order.is_some() && matches!(execution.route, declaration::Route::Change(_)) {
+        if execution.order.is_some() && matches!(execution.route, Route::Change(_)) {
             // It may change documents without taking a lease.
             muster_cluster::state::format::convert(&context.paths)?;
         }
-        Box::pin(audit::recorded(execution.order, context, async || run_when_unlocked(command, context).await)).await
+        let work = async || run_when_unlocked(command, context).await;
+        let result = Box::pin(audit::recorded(execution.order, context, work)).await;
+        if matches!(execution.route, Route::Change(_) | Route::Look(Permission::Admin))
+            && let Err(failure) = Box::pin(logins::withdraw_unused(context)).await
+        {
+            // The next command tries again.
+            tracing::warn!("cannot check where the controller's SSH key is needed: {}", failure.message());
+        }
+        result
     };
     let result = with_runtime(REGISTRY, printer.clone(), global.cluster.clone(), work);
     let result = result.and_then(|status| printer.loss().map_or(Ok(status), Err));

@@ -8,12 +8,14 @@ use muster_app::env::SSH_CONFIG;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
+use muster_cluster::controller_dir::own_key;
 use muster_cluster::registry::Registry;
 use muster_compat_occopus::OccopusFormat;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::with_runtime;
 use muster_provider::{Factory, Helper, find_helper};
 use muster_provider_plugin::PluginFactory;
+use muster_provider_ssh::ControllerLogin;
 use muster_supervisor::MachineType;
 
 pub(crate) const REGISTRY: Registry = Registry { providers: factories, formats: &[&OccopusFormat] };
@@ -45,11 +47,20 @@ fn built_in(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
     let program = std::env::current_exe()?;
     let images = paths.images().images_dir;
     let ssh_config = std::env::var_os(SSH_CONFIG).map(Into::into);
+    let controller = own_key::login(paths).map(|own| ControllerLogin {
+        config: own.config,
+        config_for_password: own.config_for_password,
+        refusals: own.refusals,
+        server: own.server,
+        personal_keys: own.personal_keys,
+        witness: own.witness,
+        reserved_hosts: own.reserved_hosts,
+    });
     Ok(vec![
         Arc::new(muster_provider_local::LocalFactory { program: program.clone(), images: images.clone() }),
         Arc::new(muster_provider_docker::DockerFactory::new(program.clone())),
         Arc::new(muster_provider_qemu::QemuFactory { program: program.clone(), images }),
-        Arc::new(muster_provider_ssh::SshFactory { program: program.clone(), config: ssh_config.clone() }),
+        Arc::new(muster_provider_ssh::SshFactory { program: program.clone(), config: ssh_config.clone(), controller }),
         Arc::new(muster_provider_metal::MetalFactory { program: program.clone() }),
         Arc::new(muster_provider_ec2::Ec2Factory {
             program: program.clone(),

@@ -33,7 +33,7 @@ function Report({ person }: { person: string }) {
   const live = useOnce(person, (signal) => printed<"access-show">({ words }, signal));
   return (
     <Loaded live={live} waiting="Asking the nodes of all clusters">
-      {({ items, remaining, unreached }) => (
+      {({ items, remaining, unreached, keys, holders }) => (
         <>
           <Card title="What Muster can end" words={words}>
             <Items items={items} />
@@ -46,6 +46,12 @@ function Report({ person }: { person: string }) {
                 <Message text={`${node ? `${cluster}:${node}` : cluster} was not searched: ${reason}`} />
               </p>
             ))}
+          </Card>
+          <Card title="Other SSH keys" words={["access", "keys"]}>
+            <Keys keys={keys} />
+          </Card>
+          <Card title="Others who have held the state">
+            <Items items={holders} />
           </Card>
         </>
       )}
@@ -64,6 +70,22 @@ const Items = ({ items }: { items: Printed["access-show"]["items"] }) => (
         <td class="text">
           <Message text={detail} />
         </td>
+      </tr>
+    ))}
+  </Table>
+);
+
+const Keys = ({ keys }: { keys: Printed["access-show"]["keys"] }) => (
+  <Table columns={["Owner", "Key", "Account", "Cluster", "Nodes"]} empty="No other key was found.">
+    {keys.map(({ owner, owner_kind, fingerprint, comment, account, cluster, nodes }) => (
+      <tr>
+        <td class="text">{owner ?? owner_kind}</td>
+        <td class="text">
+          <code>{fingerprint}</code> {comment}
+        </td>
+        <td class="text">{account}</td>
+        <td>{cluster}</td>
+        <td class="text">{nodeSet(nodes)}</td>
       </tr>
     ))}
   </Table>

@@ -13,12 +13,17 @@ export function State() {
     <>
       <Heading title="State" />
       <Loaded live={live} waiting="Reading the state">
-        {({ place, controllers, backups }) => (
+        {({ place, server, controllers, backups }) => (
           <>
             <Card title="Controllers" words={WORDS}>
               <p>
                 The state is in <code>{place}</code>.
               </p>
+              {server && (
+                <p>
+                  Colleagues join with <code>muster context add NAME --server {server}</code>.
+                </p>
+              )}
               <Table columns={["Controller", "Role"]} empty="No other controller can take over from this one.">
                 {controllers.map(({ address, is_active }) => (
                   <tr key={address}>
@@ -35,7 +40,7 @@ export function State() {
                 <CauseAndRemedy condition={backups} />
               ) : (
                 <p>
-                  No backups are scheduled. <code>muster serve --backup-to URL</code> writes them.
+                  No backups are scheduled. <code>muster {server ? `state move ${server}` : "serve"} --backup-to URL</code> writes them.
                 </p>
               )}
             </Card>

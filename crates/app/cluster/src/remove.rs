@@ -10,7 +10,7 @@ use muster_types::ClusterName;
 use crate::context::Context;
 use crate::hosts_file;
 use crate::open::{Opened, holder};
-use crate::state::migration;
+use crate::state::{format, migration};
 
 const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
@@ -64,6 +64,10 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     remove_folder(&context.paths.state.join(migration::COPY).join("clusters").join(name.as_str()))?;
     context.documents_of(name).clear()?;
     remove_folder(&context.paths.cluster(name))?;
+    let former_state = context.paths.state.join(format::COPY);
+    if former_state.exists() && context.documents().at("clusters").is_empty()? {
+        remove_folder(&former_state)?;
+    }
     if let Err(error) = hosts_file::forget(name) {
         let hint = format!("remove its lines from {}: `sudo muster node addresses --forget {name}`", hosts_file::FILE);
         context.reporter.problem(&error.to_string(), &hint);

@@ -26,8 +26,10 @@ pub const FORWARDED_VARIABLES: [&str; 9] = [
 ];
 /// The configuration file of ssh, instead of `~/.ssh/config`.
 pub const SSH_CONFIG: &str = "MUSTER_SSH_CONFIG";
-/// The password for `sudo` in `doctor --hosts` and `recipe test --hosts`.
+/// The password for `sudo` in `doctor --hosts` and `recipe test --hosts`, and on the host of a controller.
 pub const SUDO_PASSWORD: &str = "MUSTER_SUDO_PASSWORD";
+/// The operator that a person is, if several share an account on the host of the controller.
+pub const OPERATOR: &str = "MUSTER_OPERATOR";
 /// The URL of the database with the state, or `sqlite`.
 pub const STORE: &str = "MUSTER_STORE";
 /// The file with the key that encrypts the state in a database.

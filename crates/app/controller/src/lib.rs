@@ -10,10 +10,11 @@ pub mod interfaces;
 mod metrics;
 mod monitoring;
 mod nodes;
-mod notify;
+pub mod notify;
 pub mod openapi;
 pub mod operations;
 mod outage;
+mod own_host;
 mod reconcilers;
 mod schedules;
 mod standby;
@@ -45,7 +46,7 @@ use crate::interfaces::Interface;
 use crate::operations::Examine;
 use crate::outage::Outage;
 
-pub use crate::notify::NotifyOptions;
+pub use crate::notify::target::NotifyOptions;
 
 /// Before a controller that could not start with a shared database tries again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -136,6 +137,7 @@ async fn add_parts(
         operations::takeover::add(controller, operations);
     }
     commands::add(controller, context, program.parse);
+    own_host::add(controller, context);
     for interface in program.interfaces {
         interface.add(controller, Arc::new(queue.clone()), context).await?;
     }
@@ -211,10 +213,11 @@ async fn serve_actively(
     drop(reserved);
     let (https, address) = Listening::bind_tls(options.endpoint.listen, identity.tls).await.map_err(failed)?;
     let socket = socket(&dir, options.endpoint.group.as_deref(), context)?;
+    let accounts = own_host::listen(context)?;
     Served::new(address, &options.endpoint.names).write(&dir.folder)?;
     let (v, fingerprint) = (EVENT_VERSION, identity.fingerprint.as_str());
     (program.on_ready)(&Announced::Serving { v, socket: &dir.socket, address, fingerprint })?;
-    let result = controller.run(vec![socket, https, nodes], token.clone()).await;
+    let result = controller.run([socket, https, nodes].into_iter().chain(accounts).collect(), token.clone()).await;
     // Removes the socket, so that clients notice immediately that there is no controller.
     fs_err::remove_file(&dir.socket).ok();
     result.map_err(anyhow::Error::from)?;

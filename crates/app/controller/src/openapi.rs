@@ -4,7 +4,7 @@ use muster_app::document::DocumentType;
 use muster_server::{Controller, Description};
 use serde_json::Value;
 
-use crate::{clusters, commands, identity, monitoring, operations, reconcilers};
+use crate::{clusters, commands, identity, monitoring, operations, own_host, reconcilers};
 
 /// `documents` finds the type of what a command prints, which is also the result of its operation.
 pub fn document(documents: fn(&str) -> Option<&'static DocumentType>) -> Value {
@@ -16,6 +16,7 @@ pub fn document(documents: fn(&str) -> Option<&'static DocumentType>) -> Value {
     reconcilers::describe(&mut api);
     operations::describe(&mut api, documents);
     commands::describe(&mut api);
+    own_host::describe(&mut api);
     muster_server::tasks::describe(&mut api);
     api.finish()
 }

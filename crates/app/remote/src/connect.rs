@@ -20,10 +20,7 @@ const KEY_BYTES_MAX: u64 = 64 * 1024;
 /// Connects to a controller, then stores and selects it.
 pub async fn add(contexts: &mut Contexts, name: &str, access: RemoteAccess) -> Result<Health, Failure> {
     let health: Result<Health, _> = access.client()?.get("the health", "/api/v1/health").await;
-    let health = health.map_err(|error| {
-        let (hint, status) = (error.hint().to_owned(), status_of(&error));
-        Failure::of(error, hint, status)
-    })?;
+    let health = health.map_err(failure)?;
     contexts.known.insert(name.to_owned(), access);
     contexts.current = Some(name.to_owned());
     contexts.write()?;
@@ -47,6 +44,11 @@ pub async fn trust(contexts: &mut Contexts, name: &str, new: &str) -> Result<(),
     contexts.write()
 }
 
+pub fn failure(error: TransportError) -> Failure {
+    let (hint, status) = (error.hint().to_owned(), status_of(&error));
+    Failure::of(error, hint, status)
+}
+
 pub fn status_of(error: &TransportError) -> ExitStatus {
     match error {
         TransportError::Refused { status: 403, .. } => ExitStatus::NO_PERMISSION,
@@ -59,7 +61,7 @@ pub fn parse_address(server: &str) -> Result<(String, u16), Failure> {
     let wrong = || {
         Failure::usage(
             format!("`{server}` is not a valid controller address"),
-            "use for example https://lab.example.org:7377",
+            "use for example ssh://admin or https://lab.example.org:7377",
         )
     };
     let rest = server.strip_prefix("https://").unwrap_or(server).trim_end_matches('/');

@@ -1,18 +1,24 @@
 //! Stores the known controllers by name, with address and credentials, in a private file of the user.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::{Paths, config_folder};
 use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::controller_dir::installation::ACCOUNTS_SOCKET;
+use muster_cluster::state::backend;
 use muster_transport::{ControllerAddress, ControllerClient, Proof};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
+use crate::over_ssh::{self, SshAccess};
+
 /// The name of the context for this machine.
 pub const LOCAL: &str = "local";
+/// The name of the context that people have on the host of an installed controller.
+const ON_HOST: &str = "controller";
 const VERSION: u32 = 1;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -42,6 +48,10 @@ pub enum RemoteAccess {
     },
     /// A controller of another user on this machine, whose socket is open to our group.
     Socket(PathBuf),
+    /// A controller that knows us by the account to which we log in on its host.
+    Ssh(SshAccess),
+    /// The same for people who work on that host.
+    ThisHost,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -53,14 +63,12 @@ pub enum Key {
 }
 
 impl Contexts {
-    /// Reads the file; returns an empty list if it does not exist.
+    /// Reads the file, which need not exist.
     pub fn read() -> Result<Self, Failure> {
         let path = path()?;
         let text = match fs_err::read(&path) {
             Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                return Ok(Self { version: VERSION, current: None, known: BTreeMap::new(), path });
-            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Self::initial(path)),
             Err(error) => return Err(error.into()),
         };
         let read: Option<Self> = serde_json::from_slice(&text).ok().filter(|found: &Self| found.version == VERSION);
@@ -73,6 +81,15 @@ impl Contexts {
             ));
         };
         Ok(Self { path, ..read })
+    }
+
+    /// On the host of an installed controller, commands go there unless this user has a state. Root has that of the controller.
+    fn initial(path: PathBuf) -> Self {
+        let has_no_state = || Paths::from_environment().is_ok_and(|paths| !backend::exists(&paths));
+        let is_on_host = Path::new(ACCOUNTS_SOCKET).exists() && !nix::unistd::geteuid().is_root() && has_no_state();
+        let current = is_on_host.then(|| ON_HOST.to_owned());
+        let known = current.iter().map(|name| (name.clone(), RemoteAccess::ThisHost)).collect();
+        Self { version: VERSION, current, known, path }
     }
 
     pub fn write(&self) -> Result<(), Failure> {
@@ -105,6 +122,14 @@ impl Contexts {
         }
     }
 
+    /// The same, if it is reached by SSH.
+    pub fn over_ssh(&self, named: Option<&str>) -> Result<Option<&SshAccess>, Failure> {
+        Ok(match self.choose(named)? {
+            Some(RemoteAccess::Ssh(access)) => Some(access),
+            _ => None,
+        })
+    }
+
     /// A client of the named or current controller, which may be that of this machine.
     pub fn client(&self, named: Option<&str>, paths: &Paths) -> Result<ControllerClient, Failure> {
         self.choose(named)?
@@ -124,7 +149,7 @@ impl Contexts {
                     || others.iter().any(|(host, port)| is_named(host, *port))
                     || server == access.server()
             }
-            RemoteAccess::Socket(_) => server == access.server(),
+            RemoteAccess::Socket(_) | RemoteAccess::Ssh(_) | RemoteAccess::ThisHost => server == access.server(),
         };
         let found = self.known.iter().find(|(_, access)| is_there(access));
         found.map(|(name, _)| name.clone()).ok_or_else(|| {
@@ -157,19 +182,28 @@ impl RemoteAccess {
                 std::iter::once(url(host, *port)).chain(others).collect::<Vec<_>>().join(",")
             }
             Self::Socket(path) => format!("unix:{}", path.display()),
+            Self::Ssh(access) => access.server(),
+            Self::ThisHost => format!("unix:{ACCOUNTS_SOCKET}"),
         }
+    }
+
+    /// Whether `muster state move` has installed the controller.
+    pub fn is_installed(&self) -> bool {
+        matches!(self, Self::Ssh(_) | Self::ThisHost)
     }
 
     pub fn fingerprint(&self) -> &str {
         match self {
             Self::Https { fingerprint, .. } => fingerprint,
-            Self::Socket(_) => "",
+            Self::Socket(_) | Self::Ssh(_) | Self::ThisHost => "",
         }
     }
 
     pub fn client(&self) -> Result<ControllerClient, Failure> {
         let (address, others, key) = match self {
             Self::Socket(path) => return Ok(ControllerClient::local(path.clone())),
+            Self::Ssh(access) => return access.client(),
+            Self::ThisHost => return Ok(over_ssh::client_on_host()),
             Self::Https { host, port, others, fingerprint, key } => {
                 (ControllerAddress { host: host.clone(), port: *port, fingerprint: fingerprint.clone() }, others, key)
             }

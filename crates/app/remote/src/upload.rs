@@ -9,10 +9,14 @@ use muster_api::SentFile;
 use muster_app::error::Failure;
 use muster_app::paths::{self, plain};
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::own_key::SENT_WITNESS;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{origin, secrets};
 use muster_cluster::run::plan_file::PlanFile;
 use muster_engine::compile::files_of;
+use muster_provider::HostLogin;
+
+use crate::introduction;
 
 /// Larger files are not uploaded.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -27,10 +31,27 @@ pub enum SentSecrets {
     All,
 }
 
+impl Upload {
+    /// Returns the new name under which the controller can ask for log-ins.
+    pub fn add_witness(&mut self) -> String {
+        let name = hex::encode(rand::random::<[u8; 16]>());
+        self.files.push(SentFile { path: Path::new("/").join(SENT_WITNESS), content: BASE64_STANDARD.encode(&name) });
+        name
+    }
+}
+
 impl SentSecrets {
     pub fn all_if(configures_nodes: bool) -> Self {
         if configures_nodes { Self::All } else { Self::None }
     }
+}
+
+/// What a command sends along.
+#[derive(Default)]
+pub struct Upload {
+    pub files: Vec<SentFile>,
+    /// The existing hosts of its cluster file.
+    pub hosts: Vec<HostLogin>,
 }
 
 /// Collects all files that the arguments name, and the files that those refer to if they are cluster files or
@@ -41,7 +62,7 @@ pub fn collect(
     reading: &ReadOptions,
     wanted: SentSecrets,
     context: &Context,
-) -> Result<Vec<SentFile>, Failure> {
+) -> Result<Upload, Failure> {
     let args = args.iter().take_while(|word| *word != "--");
     let named = args.map(|word| Path::new(word.split_once('=').map_or(word.as_str(), |(_, value)| value)));
     let mut files: BTreeSet<PathBuf> = BTreeSet::new();
@@ -58,6 +79,7 @@ pub fn collect(
     let mut found = BTreeMap::new();
     let mut sent = Vec::new();
     let mut commit = None;
+    let mut hosts = Vec::new();
     for (path, reading) in to_read {
         let quiet = context.quiet();
         let (compiled, read) = files_of(|| quiet.compile(Some(&path), &reading));
@@ -66,6 +88,7 @@ pub fn collect(
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }
         if let Some(compiled) = compiled.ok().filter(|_| wanted != SentSecrets::None) {
+            hosts = introduction::logins_of(&compiled, context)?;
             commit = origin::commit(&path, context);
             let of_file = secrets::read_all(&compiled, |secret| match wanted {
                 SentSecrets::None => false,
@@ -91,5 +114,5 @@ pub fn collect(
         let text = serde_json::to_vec(&found).map_err(anyhow::Error::from)?;
         sent.push(SentFile { path: Path::new("/").join(secrets::SENT), content: BASE64_STANDARD.encode(text) });
     }
-    Ok(sent)
+    Ok(Upload { files: sent, hosts })
 }

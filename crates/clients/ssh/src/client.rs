@@ -27,7 +27,7 @@ const REFUSAL_KEPT: Duration = Duration::from_secs(30);
 /// The maximum length of a chain of jump hosts.
 const JUMPS_MAX: usize = 8;
 /// Paths of Unix sockets have at most 107 bytes; `ssh` needs 17 of them for a temporary name, and the file names need some.
-const FOLDER_LENGTH_MAX: usize = 62;
+pub(crate) const FOLDER_LENGTH_MAX: usize = 62;
 
 /// Options for all calls of `ssh`.
 #[derive(Debug, Clone)]
@@ -36,6 +36,10 @@ pub struct Settings {
     pub runtime_dir: PathBuf,
     /// Replaces `~/.ssh/config`.
     pub config: Option<PathBuf>,
+    /// Whether the key and the jump hosts of a target are ignored, because they are those of another machine.
+    pub uses_only_config: bool,
+    /// A folder that gets a file with the name of each host that refuses all keys.
+    pub refusals: Option<PathBuf>,
     pub host_keys: HostKeys,
     /// The timeout for connecting and receiving the host key.
     pub connect_timeout: Duration,
@@ -57,6 +61,8 @@ impl Settings {
         Self {
             runtime_dir: runtime_dir.into(),
             config: None,
+            uses_only_config: false,
+            refusals: None,
             host_keys: HostKeys::Configured,
             connect_timeout: Duration::from_secs(10),
             login_timeout: Duration::from_mins(1),
@@ -103,17 +109,19 @@ impl Settings {
             known = format!("UserKnownHostsFile=\"{}\"", file.display());
             options.extend(["StrictHostKeyChecking=accept-new", "GlobalKnownHostsFile=/dev/null", &known]);
         }
-        if target.key.is_some() {
+        let key = target.key.clone().filter(|_| !self.uses_only_config);
+        let jump = target.jump.clone().filter(|_| !self.uses_only_config);
+        if key.is_some() {
             options.push("IdentitiesOnly=yes");
         }
         let mut words: Vec<OsString> = options.iter().flat_map(|option| ["-o".into(), option.into()]).collect();
         let mut add = |flag: &str, value: Option<OsString>| {
             words.extend(value.into_iter().flat_map(|value| [flag.into(), value]));
         };
-        add("-i", target.key.clone().map(PathBuf::into_os_string));
+        add("-i", key.map(PathBuf::into_os_string));
         add("-l", target.user.clone().map(OsString::from));
         add("-p", target.port.map(|port| port.to_string().into()));
-        add("-J", target.jump.clone().map(OsString::from));
+        add("-J", jump.map(OsString::from));
         words
     }
 }
@@ -180,7 +188,7 @@ impl Client {
         resolve(&self.0.settings, target).await
     }
 
-    pub(crate) fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &Settings {
         &self.0.settings
     }
 
@@ -223,6 +231,10 @@ impl Client {
             Ok(connection) => return Ok(Session::new(target, resolved, connection, jump)),
             Err(error) => error,
         };
+        if let Some(folder) = self.0.settings.refusals.as_ref().filter(|_| error.problem == Problem::Denied) {
+            // The refusal is the error to report.
+            muster_stdx::create_private_dir(folder).and_then(|()| fs_err::write(folder.join(&target.host), "")).ok();
+        }
         let Some((method, password)) =
             error.password_method().zip(self.password()).filter(|_| purpose == Purpose::Commands)
         else {

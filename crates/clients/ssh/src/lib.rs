@@ -10,6 +10,7 @@ mod command;
 mod connection;
 mod dialer;
 mod error;
+mod host_keys;
 pub mod install;
 mod once;
 mod output;
@@ -20,16 +21,20 @@ mod script;
 mod session;
 mod shell;
 mod target;
+mod tunnel;
+pub mod witness;
 
 pub use client::{Client, HostKeys, Settings};
 pub use dialer::SshDialer;
 pub use error::{Problem, SshError};
+pub use host_keys::known_hosts_name;
 pub use once::{OnOutput, Source, Stream};
 pub use output::Output;
 pub use payload::Payload;
 pub use resolve::Resolved;
 pub use session::{RemoteFile, Session};
 pub use target::{Target, TargetError};
+pub use tunnel::TUNNEL_READY;
 
 /// The maximum difference of a host to this machine's clock. Certificates allow for an hour between two nodes.
 pub const CLOCK_MAX: std::time::Duration = std::time::Duration::from_mins(20);

@@ -18,6 +18,10 @@ pub struct Resolved {
     pub has_proxy_command: bool,
     /// The private keys that `ssh` tries, whether or not they exist.
     pub identity_files: Vec<String>,
+    /// The files with the keys of known hosts, whether or not they exist.
+    pub known_hosts_files: Vec<String>,
+    /// `HostKeyAlias`.
+    pub host_key_alias: Option<String>,
 }
 
 impl Resolved {
@@ -46,7 +50,10 @@ fn read(text: &str, target: &Target) -> Resolved {
         let line = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
         line.map(str::trim).filter(|value| !value.is_empty() && *value != "none").map(str::to_owned)
     };
+    let lists = ["userknownhostsfile", "globalknownhostsfile"].into_iter().filter_map(value).collect::<Vec<_>>();
     Resolved {
+        known_hosts_files: lists.iter().flat_map(|list| list.split(' ')).map(str::to_owned).collect(),
+        host_key_alias: value("hostkeyalias"),
         host: value("hostname").unwrap_or_else(|| target.host.clone()),
         port: value("port").and_then(|port| port.parse().ok()).unwrap_or(22),
         user: value("user").unwrap_or_default(),
@@ -70,6 +77,8 @@ mod tests {
             jump: Some("gate,inner".to_owned()),
             has_proxy_command: false,
             identity_files: Vec::new(),
+            known_hosts_files: Vec::new(),
+            host_key_alias: None,
         };
         assert_eq!(read(text, &Target::new("x")), expected);
         assert!(read("hostname x\nproxyjump none\nproxycommand none\n", &Target::new("x")).is_direct());

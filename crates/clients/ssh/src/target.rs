@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use muster_provider::HostLogin;
 use muster_types::NodeSet;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,16 @@ pub struct TargetError {
 impl Target {
     pub fn new(host: impl Into<String>) -> Self {
         Self { host: host.into(), user: None, port: None, key: None, jump: None }
+    }
+
+    pub fn of_login(login: &HostLogin) -> Self {
+        let HostLogin { host, user, port, key, jump, .. } = login.clone();
+        Self { host, user, port, key, jump }
+    }
+
+    pub fn into_login(self, config: Option<PathBuf>) -> HostLogin {
+        let Self { host, user, port, key, jump } = self;
+        HostLogin { host, user, port, key, jump, config }
     }
 
     /// Parses a list with commas, which may contain sets such as `n[01-16]`. Removes duplicates.

@@ -1,11 +1,11 @@
-//! The client of a controller: over its Unix socket, or over TLS to a remote one.
+//! The client of a controller: over its Unix socket, through a tunnel to that, or over TLS.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::select_ok;
+use futures_util::future::{BoxFuture, select_ok};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Method, Request, Response};
@@ -41,6 +41,9 @@ pub enum Proof {
     Certificate { certificate_pem: String, key_pem: Redacted<String> },
 }
 
+/// Opens a connection to the socket that a controller has for the accounts of its host.
+pub type OpenTunnel = Box<dyn Fn() -> BoxFuture<'static, Result<UnixStream, TransportError>> + Send + Sync>;
+
 /// Clones share the idle connection that is kept for the next call.
 #[derive(Clone)]
 pub struct ControllerClient {
@@ -58,7 +61,16 @@ struct Shared {
 
 enum ControllerEndpoint {
     Socket(PathBuf),
-    Https { addresses: Vec<(String, u16)>, tls: Arc<ClientConfig>, token: Option<Redacted<String>> },
+    /// The token is the name of an operator, which is needed if several share the account.
+    Account {
+        open: OpenTunnel,
+        token: Option<Redacted<String>>,
+    },
+    Https {
+        addresses: Vec<(String, u16)>,
+        tls: Arc<ClientConfig>,
+        token: Option<Redacted<String>>,
+    },
 }
 
 fn name() -> NodeName {
@@ -69,6 +81,11 @@ impl ControllerClient {
     /// The controller on this machine, by its socket.
     pub fn local(socket: PathBuf) -> Self {
         Self::new(ControllerEndpoint::Socket(socket))
+    }
+
+    /// A controller that knows the caller by an account of its host.
+    pub fn of_account(open: OpenTunnel, operator: Option<String>) -> Self {
+        Self::new(ControllerEndpoint::Account { open, token: operator.map(Redacted::new) })
     }
 
     pub fn remote(address: ControllerAddress, proof: Proof) -> Result<Self, TransportError> {
@@ -163,7 +180,10 @@ impl ControllerClient {
             return Err(TransportError::TooLarge { node: node.clone(), operation, bytes, bytes_max });
         }
         let call = Call { method: Method::POST, upgrade: Some("muster-command"), ..Call::get(operation, path) };
-        let mut connection = self.open().await?;
+        let mut connection = match self.pool.take().await {
+            Some(idle) => idle,
+            None => self.open().await?,
+        };
         let response = self.signed(call).send(&mut connection, &self.shared.limits, node).await?;
         let mut stream = ExecStream::open(node, response).await?;
         let mut rest = payload;
@@ -177,7 +197,7 @@ impl ControllerClient {
 
     /// Passes on the request of a browser with this client's credentials, over a connection of its own.
     pub async fn forward(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, TransportError> {
-        if let ControllerEndpoint::Https { token: Some(token), .. } = &self.shared.endpoint
+        if let Some(token) = self.token()
             && let Ok(value) = HeaderValue::try_from(format!("Bearer {}", token.expose()))
         {
             request.headers_mut().insert(AUTHORIZATION, value);
@@ -207,9 +227,13 @@ impl ControllerClient {
     }
 
     fn signed(&self, call: Call) -> Call {
+        Call { token: self.token().cloned(), ..call }
+    }
+
+    fn token(&self) -> Option<&Redacted<String>> {
         match &self.shared.endpoint {
-            ControllerEndpoint::Https { token, .. } => Call { token: token.clone(), ..call },
-            ControllerEndpoint::Socket(_) => call,
+            ControllerEndpoint::Https { token, .. } | ControllerEndpoint::Account { token, .. } => token.as_ref(),
+            ControllerEndpoint::Socket(_) => None,
         }
     }
 
@@ -222,6 +246,7 @@ impl ControllerClient {
                 let stream = stream.map_err(|source| TransportError::NoController { place, source })?;
                 start_http(stream, name, supervisor).await
             }
+            ControllerEndpoint::Account { open, .. } => start_http(open().await?, name, supervisor).await,
             ControllerEndpoint::Https { addresses, tls, .. } => {
                 let mut attempts = Vec::new();
                 for (host, port) in addresses {

@@ -41,6 +41,9 @@ pub enum TransportError {
     Dial { node: NodeName, address: SocketAddr, source: io::Error },
     #[error("no controller responds at {place}")]
     NoController { place: String, source: io::Error },
+    /// The way to a controller, such as SSH, has failed.
+    #[error("{message}")]
+    Tunnel { message: String, hint: String, is_temporary: bool },
     #[error("the TLS handshake with {node} failed")]
     Handshake { node: NodeName, source: HandshakeFailure },
     /// Its certificate is self-signed: `enrol` must be called first.
@@ -84,6 +87,7 @@ impl TransportError {
         match self {
             Self::Dial { .. } | Self::NoController { .. } | Self::Closed { .. } | Self::Timeout { .. } => true,
             Self::Handshake { source, .. } => matches!(source, HandshakeFailure::Io(_)),
+            Self::Tunnel { is_temporary, .. } => *is_temporary,
             Self::Refused { status, .. } => matches!(status, 429 | 503),
             Self::Credentials { .. }
             | Self::NotEnrolled { .. }
@@ -122,6 +126,7 @@ impl TransportError {
             Self::NotEnrolled { .. } => "run `muster up` to enrol it",
             Self::Expired { .. } => "`muster status` shows why it was not renewed",
             Self::Impostor { .. } => "do not trust this address; if the machine is yours, replace the node",
+            Self::Tunnel { hint, .. } => hint,
             Self::Refused { error, .. } => &error.hint,
             Self::Closed { .. } | Self::Timeout { .. } => "check the console of the node, then try again",
             Self::Protocol { .. } => "check that the node's agent has the same version as this program",

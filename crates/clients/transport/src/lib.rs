@@ -20,7 +20,7 @@ mod tls;
 mod work;
 
 pub use client::{AgentClient, AgentClients, AgentEndpoint, Credentials, WorkerStream};
-pub use controller::{ControllerAddress, ControllerClient, Proof};
+pub use controller::{ControllerAddress, ControllerClient, OpenTunnel, Proof};
 pub use error::{HandshakeFailure, TlsError, TransportError};
 pub use exec::{ExecReceiver, ExecSender, ExecStream};
 pub use limits::Limits;

@@ -19,7 +19,7 @@ use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
 
 /// Recover clusters whose state was lost, from the tags of their machines
 ///
@@ -90,6 +90,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     execution: |args| Execution {
         reading: args.reading(),
         secrets: SentSecrets::all_if(args.file.is_some()),
+        host_step: HostStep::IntroduceHosts,
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),

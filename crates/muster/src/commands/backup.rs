@@ -2,13 +2,16 @@
 
 use std::path::PathBuf;
 
-use muster_app::document::DocumentType;
+use muster_app::document::{DocumentType, VERSION};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
-use muster_operations::backup::{BackupResult, back_up, read_key};
+use muster_operations::backup::{BackupResult, back_up, new_file, read_key};
+use muster_remote::contexts::Contexts;
+use muster_remote::hosting::backups::{Fetched, fetch};
+use muster_remote::hosting::host::Host;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
 
 /// Write the state of all clusters, with their keys and secrets, into one file
 ///
@@ -29,13 +32,23 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Under("state", 1, "backup")),
     documents: &[&[DocumentType::of::<BackupResult>("backup")]],
-    execution: |_| Execution::new(Route::HereOnly),
-    run: Run::Command(|args, context| Box::pin(async move { run(args, context) })),
+    execution: |_| Execution { host_step: HostStep::Backup, ..Execution::new(Route::HereOnly) },
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let key = read_key(args.key_file.as_deref())?;
-    let written = back_up(args.file, key.as_ref(), &crate::storage::transfers(context), context)?;
+    let contexts = if context.is_direct { None } else { Some(Contexts::read()?) };
+    let access = contexts.as_ref().map(|all| all.over_ssh(context.controller.as_deref())).transpose()?.flatten();
+    let written = match access {
+        Some(access) => {
+            let (file, host) = (new_file(args.file)?, Box::pin(Host::connect(access, context)).await?);
+            let Fetched { clusters, bytes, has_queue, authorities } =
+                fetch(&host, &file, args.key_file.as_deref()).await?;
+            BackupResult { version: VERSION, file, clusters, bytes, has_queue, authorities }
+        }
+        None => back_up(args.file, key.as_ref(), &crate::storage::transfers(context), context)?,
+    };
     if !context.printer.is_text() {
         context.printer.json(&written)?;
         return Ok(ExitStatus::DONE);

@@ -11,6 +11,7 @@ use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_remote::connect::{add, ask_fingerprint, parse_address, parse_fingerprint, read_key, trust};
 use muster_remote::contexts::{Contexts, Key, LOCAL, RemoteAccess};
+use muster_remote::over_ssh::{SCHEME, SshAccess};
 use muster_types::Redacted;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,10 +20,8 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Manage remote controllers: commands then run there
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  muster context add lab --server https://lab.example.org:7377\n  muster context use lab\n  \
-                  muster context use local"
-)]
+#[command(after_help = "Examples:\n  muster context add lab --server ssh://admin\n  muster context use lab\n  \
+                  muster context use local")]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -31,11 +30,12 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// Add a controller and select it; `muster operator add` on its machine prints the options
-    #[command(
-        after_help = "Examples:\n  muster context add lab --server https://lab.example.org:7377 --fingerprint sha256:6f1c…\n  \
+    ///
+    /// With `ssh://HOST`, your account on that host identifies you. If it can become root there, it is added as an operator.
+    #[command(after_help = "Examples:\n  muster context add lab --server ssh://admin\n  \
+                            muster context add lab --server https://lab.example.org:7377 --fingerprint sha256:6f1c…\n  \
                             muster context add lab --server lab --token-file token\n  \
-                            muster context add lab --server lab --certificate operator.pem"
-    )]
+                            muster context add lab --server lab --certificate operator.pem")]
     Add(NewContext),
     /// Send commands to this controller; `local` is this machine
     Use {
@@ -63,7 +63,8 @@ enum Command {
 struct NewContext {
     /// A name for it
     name: String,
-    /// Its address; default: https and port 7377. `unix:PATH` is the socket of another user on this machine. Separate the
+    /// Its address: `ssh://HOST` after `muster state move`; default: https and port 7377.
+    /// `unix:PATH` is the socket of another user on this machine. Separate the
     /// addresses of controllers that share a state by commas
     #[arg(long, value_name = "URL")]
     server: String,
@@ -76,6 +77,9 @@ struct NewContext {
     /// Authenticate with this certificate instead of a token; the file must contain its key, too
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
+    /// With SSH, your name as an operator; default: your user name on this computer
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["certificate", "token_file", "fingerprint"])]
+    operator: Option<String>,
 }
 
 /// The known controllers.
@@ -122,6 +126,11 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             }
             let access = match new.server.strip_prefix("unix:") {
                 Some(path) => RemoteAccess::Socket(path.into()),
+                None if new.server.starts_with(SCHEME) => {
+                    let access =
+                        SshAccess { operator: new.operator, ..SshAccess::parse_in_checkout(&new.server, context)? };
+                    RemoteAccess::Ssh(Box::pin(access.identify(context)).await?)
+                }
                 None => https(&new, context).await?,
             };
             let health = add(&mut contexts, &name, access).await?;

@@ -8,6 +8,7 @@ pub(crate) mod ca;
 pub(crate) mod chaos;
 pub(crate) mod connect;
 pub(crate) mod context;
+pub(crate) mod controller_order;
 pub(crate) mod copy;
 pub(crate) mod copy_relay;
 pub(crate) mod data;
@@ -40,6 +41,7 @@ pub(crate) mod monitor;
 pub(crate) mod move_state;
 pub(crate) mod node;
 pub(crate) mod nodes;
+pub(crate) mod notify;
 pub(crate) mod occopus;
 pub(crate) mod open;
 pub(crate) mod operator;
@@ -221,6 +223,7 @@ commands! {
     Open(open),
     Operator(operator),
     Access(access),
+    Notify(notify),
     Context(context),
     Ca(ca),
     Worker(worker),
@@ -228,6 +231,7 @@ commands! {
     SetupLinks(setup_links),
     Occopus(occopus),
     Reaper(reaper),
+    ControllerOrder(controller_order),
     CopyRelay(copy_relay),
     RunOperation(run_operation),
     ServeOperations(serve_operations),

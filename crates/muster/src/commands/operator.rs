@@ -8,11 +8,13 @@ use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_cluster::audit;
 use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::controller_dir::installation::Installation;
 use muster_cluster::controller_dir::operators::{Credentials, failed, invite};
 use muster_cluster::health::deadlines;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_server::OperatorTerms;
+use muster_sys::accounts::Database;
 use muster_types::Timestamp;
 use nix::sys::stat::{Mode, SFlag, fchmod, fstat};
 use schemars::JsonSchema;
@@ -34,7 +36,7 @@ enum Command {
     /// Add an operator, a person or a program, and print the token, which is shown only once
     #[command(
         after_help = "Examples:\n  muster operator add laptop\n  muster operator add prometheus --role read > token\n  \
-                            muster operator add laptop --certificate > laptop.pem"
+                            muster operator add laptop --certificate > laptop.pem\n  muster operator add bob --account bob"
     )]
     Add {
         /// Name for the audit log
@@ -46,6 +48,9 @@ enum Command {
         /// Create a certificate with its key instead of a token
         #[arg(long)]
         certificate: bool,
+        /// Identify the operator by this account on the controller's host, which `muster state move` has set up
+        #[arg(long, value_name = "ACCOUNT", conflicts_with = "certificate")]
+        account: Option<String>,
         #[command(flatten)]
         terms: Terms,
     },
@@ -80,8 +85,10 @@ struct InvitedOperator<'a> {
     name: &'a str,
     role: Role,
     created_at: Timestamp,
-    /// How the operator authenticates: `token` or `certificate`.
+    /// How the operator authenticates: `token`, `certificate` or `account`.
     shows: &'a str,
+    /// The account on the controller's host.
+    account: Option<&'a str>,
     /// To whom it belongs, if that was given.
     person: Option<&'a str>,
     expires_at: Option<Timestamp>,
@@ -93,7 +100,7 @@ pub(crate) struct Invitation<'a> {
     version: Version,
     name: &'a str,
     role: Role,
-    /// The fingerprint of the CA certificate that signs the controller's certificate.
+    /// The fingerprint of the CA certificate that signs the controller's certificate; empty with an account.
     fingerprint: String,
     #[serde(flatten)]
     key: InvitationKey,
@@ -105,6 +112,8 @@ enum InvitationKey {
     Token(String),
     /// With its key, in PEM format.
     Certificate(String),
+    /// On the controller's host. It is no secret.
+    Account(String),
 }
 
 documents! {
@@ -133,7 +142,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let operators = ControllerDir::of(&context.paths).operators();
     match command {
-        Command::Add { name, role, certificate, terms } => add(&name, role, terms, certificate, context)?,
+        Command::Add { name, role, account: Some(account), terms, .. } => {
+            add_account(&name, role, terms, &account, context)?;
+        }
+        Command::Add { name, role, certificate, terms, .. } => add(&name, role, terms, certificate, context)?,
         Command::Set { name, role } => {
             operators.set_role(&name, role).map_err(failed)?;
             context
@@ -154,6 +166,7 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
                     role: operator.role,
                     created_at: operator.created_at,
                     shows: operator.shows(),
+                    account: operator.account(),
                     person: operator.terms.person.as_deref(),
                     expires_at: operator.terms.expires_at,
                 });
@@ -162,7 +175,9 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
                 context.printer.note("There are no operators. Add one with: muster operator add NAME");
             } else {
                 let rows = all.iter().map(|operator| {
-                    let (shows, age) = (operator.shows().to_owned(), age(operator.created_at));
+                    let shows =
+                        operator.account().map_or_else(|| operator.shows().to_owned(), |it| format!("account {it}"));
+                    let age = age(operator.created_at);
                     vec![operator.name.clone(), operator.role.to_string(), shows, age, until(operator.terms.expires_at)]
                 });
                 context.printer.line(&table(&context.printer, &["OPERATOR", "ROLE", "AUTH", "AGE", "EXPIRES"], rows));
@@ -203,6 +218,34 @@ fn add(name: &str, role: Role, terms: Terms, certificate: bool, context: &Comman
     });
     close_output()?;
     printer.line(shown.trim_end());
+    Ok(())
+}
+
+fn add_account(name: &str, role: Role, terms: Terms, account: &str, context: &CommandContext) -> Result<(), Failure> {
+    let Some(installation) = Installation::here(context)? else {
+        let hint = "install one with `muster state move ssh://HOST`, or omit `--account` for a token";
+        return Err(Failure::usage("only a controller that is reached by SSH knows operators by their accounts", hint));
+    };
+    let Some(user) = Database::system().user(account)? else {
+        return Err(Failure::usage(format!("the controller's host has no account `{account}`"), "create it first"));
+    };
+    let (account, place) = (user.name, ControllerDir::of(&context.paths));
+    let others = place.operators().all().map_err(failed)?;
+    let terms = OperatorTerms { expires_at: terms.expires_at(), person: terms.person };
+    place.operators().add_account(name, role, terms, &account).map_err(failed)?;
+    if let Some(other) = others.iter().find(|other| other.account() == Some(&account)) {
+        context
+            .reporter
+            .warning(&format!("{name} and {} share the account {account}, so each can act as the other", other.name));
+    }
+
+    if !context.printer.is_text() {
+        let key = InvitationKey::Account(account);
+        return context.printer.json(&Invitation { version: VERSION, name, role, fingerprint: String::new(), key });
+    }
+    context.printer.note(&format!("{name} {}. Run on the other machine:", means(role)));
+    let server = installation.server.replacen("://", &format!("://{account}@"), 1);
+    context.printer.note(&format!("  muster context add NAME --server {server} --operator {name}"));
     Ok(())
 }
 

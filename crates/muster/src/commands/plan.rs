@@ -18,7 +18,7 @@ use muster_operations::lifecycle::up::Source;
 use muster_remote::upload::SentSecrets;
 use muster_types::{NodeName, fold_names};
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
 use crate::options::{FileOption, ReadingArgs};
 use crate::remote::saved_plan;
 
@@ -62,6 +62,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
         reading: args.reading.options(),
         saved_plan: args.output.clone(),
         secrets: SentSecrets::WithoutCommands,
+        host_step: HostStep::NameNewHosts,
         ..Execution::new(Route::Look(Permission::Operate))
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),

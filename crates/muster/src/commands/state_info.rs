@@ -30,6 +30,9 @@ fn run(context: &CommandContext) -> Result<ExitStatus, Failure> {
         return Ok(ExitStatus::DONE);
     }
     printer.line(&format!("The state is in {}", state.place));
+    if let Some(server) = &state.server {
+        printer.line(&format!("Its controller is {server}"));
+    }
     if !state.controllers.is_empty() {
         let rows = state.controllers.iter().map(|controller| {
             vec![controller.address.clone(), if controller.is_active { "active" } else { "standby" }.to_owned()]
@@ -40,6 +43,9 @@ fn run(context: &CommandContext) -> Result<ExitStatus, Failure> {
     }
     match state.backups {
         Some(condition) => conditions::print(printer, &[condition]),
+        None if state.server.is_some() => {
+            printer.note("No backups are scheduled: see `--backup-to` of `muster state move`.");
+        }
         None => printer.note("No backups are scheduled: see `--backup-to` of `muster serve`."),
     }
     Ok(ExitStatus::DONE)

@@ -11,7 +11,7 @@ use muster_operations::lifecycle::up::{Source, up};
 use muster_plan::Batch;
 use muster_remote::upload::SentSecrets;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section, reported};
 use crate::options::{ApplyArgs, FileOption, ReadingArgs};
 
 /// Create a cluster, or update it to match its file: create, start, join, configure and verify its nodes
@@ -58,6 +58,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     execution: |args| Execution {
         reading: args.reading.options(),
         secrets: SentSecrets::All,
+        host_step: HostStep::IntroduceHosts,
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| reported(perform(args, context))),

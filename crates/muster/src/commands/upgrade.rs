@@ -12,7 +12,7 @@ use muster_operations::upgrade::upgrade;
 use muster_plan::Batch;
 use muster_remote::upload::SentSecrets;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
 use crate::options::DrainOptions;
 
 /// Update the agents of a cluster to the version of this program
@@ -20,7 +20,8 @@ use crate::options::DrainOptions;
 /// Each node is drained, restarted with this program, checked and put back into service, as by `muster node reboot`. Stops
 /// at the first failure and leaves the other nodes unchanged. Older agents work with a newer program, so the update is not
 /// urgent. On existing hosts, only the agent is restarted: the machine keeps running. Highly available services are
-/// stopped in an orderly way and moved before the agent of their node restarts.
+/// stopped in an orderly way and moved before the agent of their node restarts. A controller that is reached by SSH gets this
+/// program first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster upgrade\n  muster upgrade demo --batch 10%")]
 pub(crate) struct Args {
@@ -41,6 +42,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("upgrade")]],
     execution: |args| Execution {
         secrets: SentSecrets::all_if(args.file.is_some()),
+        host_step: HostStep::Upgrade,
         ..Execution::new(Route::Change(Permission::Operate))
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),

@@ -1,6 +1,7 @@
 //! The hidden commands, by which the program starts its own processes. Each starts while the process has a single thread.
 
 mod agent;
+mod controller_socket;
 mod restore_host;
 mod supervisor;
 mod tunnel;
@@ -60,6 +61,13 @@ pub(crate) enum Command {
         #[arg(hide = true)]
         address: std::net::IpAddr,
     },
+    /// Connects its standard input and output to the controller of this host; started by clients through SSH
+    #[command(hide = true)]
+    ConnectController {
+        /// Pass on the controller's requests for a new log-in instead, under this name
+        #[arg(long)]
+        witness: Option<String>,
+    },
     /// Speaks VNC on its standard input and output; started by `desktop`
     #[command(hide = true)]
     DesktopSession {
@@ -114,6 +122,15 @@ impl Command {
                 result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
             }
             Self::ConnectPort { port, address } => end_relay(relay::connect_port(port, address)),
+            Self::ConnectController { witness } => {
+                let failed = |error: std::io::Error| RelayError { message: error.to_string(), hint: String::new() };
+                end_relay(
+                    witness
+                        .as_deref()
+                        .map_or_else(controller_socket::relay, muster_ssh::witness::relay)
+                        .map_err(failed),
+                )
+            }
             Self::DesktopSession { display, view_only, check } => {
                 let shown = relay::show_desktop(Desktop { display, is_view_only: view_only, is_check: check });
                 end_relay(shown.map(|display| {

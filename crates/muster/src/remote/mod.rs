@@ -1,5 +1,6 @@
 //! Runs a command through a controller, and connects it to this terminal.
 
+mod installed;
 pub(crate) mod queue_backend;
 mod routing;
 pub(crate) mod saved_plan;
@@ -17,15 +18,15 @@ use muster_app::paths::Paths;
 use muster_cluster::controller_dir::ControllerDir;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::terminal_size;
-use muster_remote::contexts::Contexts;
-use muster_remote::upload;
+use muster_remote::contexts::{Contexts, RemoteAccess};
+use muster_remote::upload::{self, Upload};
 use muster_stdx::percent_encode;
 use muster_transport::{ControllerClient, TransportError};
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
 
 use crate::cli::Global;
-use crate::declaration::{Execution, Route};
+use crate::declaration::{Execution, HostStep, Route};
 
 pub(crate) use routing::command_line;
 
@@ -35,6 +36,8 @@ pub(crate) struct RemoteController {
     path: String,
     /// Its process id, if it runs on this machine and can access local files.
     process: Option<i32>,
+    /// Set if `muster state move` has installed it.
+    installation: Option<Box<RemoteAccess>>,
 }
 
 /// Who runs a command.
@@ -47,17 +50,25 @@ pub(crate) enum Executor {
 impl Executor {
     /// Returns the controller of this state folder if one is running and the command needs it. Takes one system call if
     /// there is none.
-    pub(crate) fn choose(global: &Global, route: Route) -> Result<Self, Failure> {
+    pub(crate) fn choose(global: &Global, execution: &Execution) -> Result<Self, Failure> {
+        let route = execution.route;
         if global.direct || route == Route::Here {
             return Ok(Self::Itself);
         }
         let contexts = Contexts::read()?;
         if let Some(elsewhere) = contexts.choose(global.context.as_deref())? {
-            if route == Route::HereOnly {
-                return Err(only_here(global.context.as_ref().or(contexts.current.as_ref())));
+            if execution.host_step == HostStep::Backup && matches!(elsewhere, RemoteAccess::Ssh(_)) {
+                return Ok(Self::Itself);
             }
-            let path = "/api/v1/commands".to_owned();
-            return Ok(Self::Controller(RemoteController { client: elsewhere.client()?, path, process: None }));
+            if route == Route::HereOnly {
+                return Err(only_here(global.context.as_ref().or(contexts.current.as_ref()), elsewhere));
+            }
+            return Ok(Self::Controller(RemoteController {
+                client: elsewhere.client()?,
+                path: "/api/v1/commands".to_owned(),
+                process: None,
+                installation: elsewhere.is_installed().then(|| Box::new(elsewhere.clone())),
+            }));
         }
         // Commands that only read the local state do not need a controller.
         if !matches!(route, Route::Change(_)) {
@@ -74,13 +85,14 @@ impl Executor {
             client: ControllerClient::local(socket),
             path,
             process: Some(peer.pid()),
+            installation: None,
         }))
     }
 }
 
 /// Runs the command through the controller. `None`: that controller manages another state folder.
 pub(crate) async fn run(
-    RemoteController { client, path, process }: &RemoteController,
+    RemoteController { client, path, process, installation }: &RemoteController,
     execution: &Execution,
     context: &CommandContext,
 ) -> Result<Option<ExitStatus>, Failure> {
@@ -97,12 +109,16 @@ pub(crate) async fn run(
         columns: u16::try_from(columns).unwrap_or(u16::MAX),
         rows: u16::try_from(rows).unwrap_or(u16::MAX),
     };
+    let mut upload = match process {
+        Some(_) => Upload::default(),
+        None => upload::collect(&words, &execution.reading, execution.secrets, context)?,
+    };
+    if let Some(access) = installation {
+        Box::pin(installed::prepare(access, client, execution, &mut upload, context)).await?;
+    }
+    let witness = installation.as_ref().and_then(|access| installed::Witness::announce(access, execution, &mut upload));
     let request = CommandRequest {
-        files: if process.is_some() {
-            Vec::new()
-        } else {
-            upload::collect(&words, &execution.reading, execution.secrets, context)?
-        },
+        files: upload.files,
         words,
         env: std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -117,7 +133,17 @@ pub(crate) async fn run(
         Err(TransportError::Refused { error, .. }) if error.code == "other_state" => return Ok(None),
         result => result.map_err(|error| unreachable(error, *process))?,
     };
-    session::follow(stream, execution, *process).await.map(Some)
+    let following = Box::pin(session::follow(stream, execution, *process));
+    let result = match witness {
+        Some(witness) => Box::pin(witness.attend(following, context)).await,
+        None => following.await,
+    };
+    match result {
+        Err(failure) if installation.is_some() => {
+            Box::pin(installed::recover(failure, client, execution, context)).await.map(Some)
+        }
+        result => result.map(Some),
+    }
 }
 
 /// Turns `-fFILE` into two arguments, since files are uploaded if an argument names them.
@@ -131,11 +157,14 @@ fn with_separate_files(mut words: Vec<String>) -> Vec<String> {
 }
 
 /// The error for commands that would affect local clusters while a remote controller is selected.
-fn only_here(context: Option<&String>) -> Failure {
+pub(crate) fn only_here(context: Option<&String>, access: &RemoteAccess) -> Failure {
     let name = context.map_or("", String::as_str);
     let message =
         format!("this command must run on the machine that manages the clusters, but the current context is `{name}`");
-    let hint = "run it on the controller's machine, or use `--context local` for the clusters of this machine";
+    let manner = if access.is_installed() { " with `sudo`" } else { "" };
+    let hint = format!(
+        "run it on the controller's machine{manner}, or use `--context local` for the clusters of this machine"
+    );
     Failure::usage(message, hint)
 }
 

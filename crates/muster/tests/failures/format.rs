@@ -73,7 +73,8 @@ impl Lab {
         }
 
         for line in CHANGES {
-            self.run(line).success();
+            let output = self.run(line).success();
+            assert!(output.stderr.contains("0.3 can no longer use it"), "{output}");
             assert_eq!(self.is_of_0_3(), [false; 2], "{line}");
             self.undo_conversion();
         }
@@ -92,6 +93,12 @@ fn only_changes_convert_files_and_they_wait_for_an_old_controller() {
     muster_stdx::create_private_dir(&folder).unwrap();
     let lock = FileLock::acquire(fs_err::File::create(folder.join("lock")).unwrap(), LockMode::Exclusive).unwrap();
     lab.assert_only_changes_convert(|| drop(lock));
+
+    for (name, version) in [("before-format-4/muster.db", 3), ("before-format-4/documents.db", 1)] {
+        assert_eq!(lab.file(name).pragma_query_value(None, "user_version", |row| row.get(0)), Ok(version));
+    }
+    lab.run("down --yes").success();
+    assert!(!lab.sandbox.state().join("before-format-4").exists());
 }
 
 #[test]

@@ -119,7 +119,9 @@ fn the_plan_says_who_gains_and_loses_access_through_the_baseline() {
 #[test]
 #[ignore = "soak site"]
 fn health_shows_the_effects_of_rules_journals_and_copies() {
-    run_script(&new_sandbox(), "effects");
+    let sandbox = new_sandbox();
+    sandbox.write("alerts.yml", include_str!("site/alerts.yml"));
+    run_script(&sandbox, "effects");
 }
 
 #[test]

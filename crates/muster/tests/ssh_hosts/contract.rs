@@ -73,7 +73,7 @@ async fn open_with(program: PathBuf, folder: PathBuf, config: PathBuf) -> Result
         settings: Some(tree(&format!("{{ config: {} }}", config.display()))),
         images: ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") },
     };
-    SshFactory { program, config: None }.open(context).await
+    SshFactory { program, config: None, controller: None }.open(context).await
 }
 
 fn tree(text: &str) -> muster_doc::Tree {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use async_trait::async_trait;
 use muster_doc::Tree;
@@ -120,6 +121,13 @@ pub trait ExistingHosts: ClaimedHosts {
     /// The recorded hosts with their nodes; `None` for spares, and for hosts that have yet to be restored.
     fn recorded(&self) -> Result<Vec<(String, Option<NodeName>)>, ProviderError>;
 
+    /// How `ssh` logs in to each recorded host.
+    fn recorded_logins(&self) -> Result<Vec<HostLogin>, ProviderError>;
+
+    /// After the state has moved to this machine: logs in to the host of each node, and stores how its agent is reached from here.
+    /// Returns the nodes for which that fails, each with the reason.
+    async fn renew_routes(&self) -> Result<Vec<(NodeName, String)>, ProviderError>;
+
     /// Forgets a host without a node, and leaves it as it is.
     fn give_up(&self, host: &str) -> Result<(), ProviderError>;
 
@@ -145,6 +153,18 @@ pub enum PasswordKind {
     /// For hosts that accept no key yet.
     Login,
     Sudo,
+}
+
+/// A host with the settings for `ssh` that a cluster file gives. The user's own settings supply the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostLogin {
+    pub host: String,
+    pub user: Option<String>,
+    pub port: Option<u16>,
+    pub key: Option<PathBuf>,
+    pub jump: Option<String>,
+    /// Replaces `~/.ssh/config`.
+    pub config: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone)]

@@ -39,7 +39,7 @@ pub use disks::{Disk, Disks};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{
-    ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, IDENTIFIED_TAG, LISTED_AS_TAG,
+    ClaimedHosts, ExistingHosts, Handover, HostClaim, HostFirewall, HostLogin, HostRule, IDENTIFIED_TAG, LISTED_AS_TAG,
     LoginAccount, PasswordKind, Recognised, Remains, UNREACHABLE_TAG, listed_as,
 };
 pub use image_builder::{
@@ -84,6 +84,11 @@ pub trait Factory: Send + Sync {
     /// The secrets of the cluster file that this block names, such as a password: `open` is given their values.
     fn credentials(&self, _block: Option<&Tree>) -> Vec<String> {
         Vec::new()
+    }
+
+    /// How `ssh` logs in to an existing host with these settings, if this provider does so. `block` has those of the cluster.
+    fn host_login(&self, _block: Option<&Tree>, _host: &Tree) -> Option<HostLogin> {
+        None
     }
 
     /// The keys of the cluster's settings that say how to reach machines, not what they are: a change replaces none.

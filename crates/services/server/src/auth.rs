@@ -134,6 +134,7 @@ fn identify(request: &Request, door: &AuthState) -> Result<(Caller, Session), Pr
     let mut browser = None;
     let found = match request.extensions().get::<Origin>() {
         Some(Origin::Process { uid }) => return Ok((process(*uid), Session::default())),
+        Some(Origin::Account { name }) => return of_account(name, bearer(request.headers()), invitations),
         // Limited to work, so that a compromised node can do no more than that.
         Some(Origin::Node { name }) => {
             return Ok((Caller { name: name.clone(), role: Role::Work, uid: None }, Session::default()));
@@ -159,6 +160,31 @@ fn identify(request: &Request, door: &AuthState) -> Result<(Caller, Session), Pr
         found.ok_or_else(|| unauthorized("the token or certificate is unknown"))?;
     session.browser = browser;
     Ok((Caller { name: operator.name, role: operator.role, uid: None }, session))
+}
+
+/// People who share an account say who they are. An account without an operator gets nothing, even that of root.
+fn of_account(account: &str, named: Option<&str>, invitations: &Invitations) -> Result<(Caller, Session), Problem> {
+    let is_meant = |it: &Operator| it.account() == Some(account) && named.is_none_or(|name| name == it.name);
+    let found = invitations.find(is_meant).map_err(|error| Problem::internal(&error))?;
+    let names = invitations.of_account(account);
+    let (message, hint) = match (found, named) {
+        (Some(_), None) if names.len() > 1 => (
+            format!("the operators {} share the account {account}", names.join(", ")),
+            "say who you are: `muster context add NAME --server ssh://HOST --operator OPERATOR`, or MUSTER_OPERATOR"
+                .to_owned(),
+        ),
+        (Some((operator, session)), _) => {
+            return Ok((Caller { name: operator.name, role: operator.role, uid: None }, session));
+        }
+        (None, _) => {
+            let name = named.unwrap_or(account);
+            (
+                format!("the controller has no operator {name} with the account {account}"),
+                format!("an administrator adds one with `muster operator add {name} --account {account}`"),
+            )
+        }
+    };
+    Err(Problem::new(StatusCode::FORBIDDEN, "no_operator", message, hint))
 }
 
 /// The socket's permissions decide who can connect. Its owner and root are admins, since they can change the state's files

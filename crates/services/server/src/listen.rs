@@ -17,6 +17,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use muster_http_api::watch_connection;
 use muster_stdx::{OnError, Supervisor};
+use muster_sys::accounts::Database;
 use muster_sys::peer::SocketOwners;
 use muster_transport::{ServerTls, fingerprint};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -64,6 +65,8 @@ pub enum ListenError {
 pub enum Origin {
     /// A process on this machine, through the Unix socket.
     Process { uid: u32 },
+    /// A process of this account, through the socket that all accounts of this machine can open.
+    Account { name: String },
     /// Over TLS, with the fingerprint of the client certificate, if there was one.
     Tls { address: SocketAddr, certificate: Option<String> },
     /// Without encryption. On a loopback address, the user account of the client is known.
@@ -105,6 +108,7 @@ enum Socket {
     Plain(TcpListener, Option<SocketOwners>),
     Tls(TcpListener, ServerTls),
     Unix(UnixListener),
+    Accounts(UnixListener),
     Brought(mpsc::Receiver<ForwardedConnection>),
 }
 
@@ -112,6 +116,7 @@ enum Accepted {
     Plain(TcpStream, SocketAddr, Option<u32>),
     Tls(TcpStream, SocketAddr, ServerTls),
     Unix(UnixStream),
+    Account(UnixStream),
     Brought(ForwardedConnection),
 }
 
@@ -157,6 +162,16 @@ impl Listening {
     /// HTTP on a Unix socket; replaces an existing one. Only the owner can open it, and with `group` also the members of
     /// that group.
     pub fn bind_unix(path: &Path, group: Option<u32>) -> Result<Self, ListenError> {
+        let mode = if group.is_some() { 0o660 } else { 0o600 };
+        Ok(Self::new(Socket::Unix(Self::unix(path, group, mode)?)))
+    }
+
+    /// HTTP on a Unix socket that everybody can open. Only the accounts of operators are served.
+    pub fn bind_for_accounts(path: &Path) -> Result<Self, ListenError> {
+        Ok(Self::new(Socket::Accounts(Self::unix(path, None, 0o666)?)))
+    }
+
+    fn unix(path: &Path, group: Option<u32>, mode: u32) -> Result<UnixListener, ListenError> {
         let failed = |source| ListenError::Socket { path: path.to_owned(), source };
         // The socket gets its final name only after its permissions are set.
         let fresh = path.with_extension("new");
@@ -167,13 +182,12 @@ impl Listening {
                 return Err(error);
             }
             let listener = UnixListener::bind(&fresh)?;
-            let mode = if group.is_some() { 0o660 } else { 0o600 };
             std::os::unix::fs::chown(&fresh, None, group)?;
             fs_err::set_permissions(&fresh, std::fs::Permissions::from_mode(mode))?;
             fs_err::rename(&fresh, path)?;
             Ok(listener)
         };
-        Ok(Self::new(Socket::Unix(bound().map_err(failed)?)))
+        bound().map_err(failed)
     }
 
     /// Serves connections that are passed in through the sender. Their clients have only the permission of workers.
@@ -204,6 +218,7 @@ impl Listening {
                 Accepted::Tls(stream, address, tls.clone())
             }
             Socket::Unix(listener) => Accepted::Unix(listener.accept().await?.0),
+            Socket::Accounts(listener) => Accepted::Account(listener.accept().await?.0),
             Socket::Brought(brought) => match brought.recv().await {
                 Some(brought) => Accepted::Brought(brought),
                 // The sender is gone.
@@ -270,7 +285,7 @@ impl Accepted {
                 IpAddr::V4(address) => address.to_string(),
                 IpAddr::V6(address) => format!("{:x?}", &address.segments()[..4]),
             },
-            Self::Unix(stream) => {
+            Self::Unix(stream) | Self::Account(stream) => {
                 stream.peer_cred().map_or_else(|_| String::new(), |peer| format!("user {}", peer.uid()))
             }
             Self::Brought((_, name)) => name.clone(),
@@ -287,6 +302,12 @@ async fn connection(accepted: Accepted, served: Served, token: CancellationToken
         Accepted::Unix(stream) => {
             let uid = stream.peer_cred()?.uid();
             serve(stream, Origin::Process { uid }, served, token).await
+        }
+        Accepted::Account(stream) => {
+            let uid = stream.peer_cred()?.uid();
+            // A directory server may be slow.
+            let name = tokio::task::spawn_blocking(move || Database::system().user_name(uid)).await;
+            serve(stream, Origin::Account { name: name.map_err(io::Error::other)? }, served, token).await
         }
         Accepted::Tls(stream, address, tls) => {
             let accepting = timeout(HANDSHAKE_TIMEOUT, tls.acceptor().accept(stream));

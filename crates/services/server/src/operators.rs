@@ -1,4 +1,5 @@
-//! Stores the operators who may use the controller remotely: names, roles, and hashes of their tokens or certificates.
+//! Stores the operators who may use the controller remotely: names, roles, and their accounts or the hashes of their tokens
+//! or certificates.
 
 use muster_api::Role;
 use muster_pki::{new_token, token_hash, token_matches};
@@ -58,14 +59,25 @@ enum Shown {
     Token(String),
     /// Fingerprint of the certificate. The name in the certificate is not checked: another operator may have had it before.
     Certificate(String),
+    /// The name of an account on the controller's host.
+    Account(String),
 }
 
 impl Operator {
-    /// `token` or `certificate`.
+    /// `token`, `certificate` or `account`.
     pub fn shows(&self) -> &'static str {
         match self.shows {
             Shown::Token(_) => "token",
             Shown::Certificate(_) => "certificate",
+            Shown::Account(_) => "account",
+        }
+    }
+
+    /// The operator's account on the controller's host.
+    pub fn account(&self) -> Option<&str> {
+        match &self.shows {
+            Shown::Account(name) => Some(name),
+            Shown::Token(_) | Shown::Certificate(_) => None,
         }
     }
 
@@ -120,6 +132,17 @@ impl Operators {
         fingerprint: String,
     ) -> Result<(), OperatorError> {
         self.put(name, role, terms, Shown::Certificate(fingerprint))
+    }
+
+    /// Adds an operator who logs in to this account of the controller's host.
+    pub fn add_account(
+        &self,
+        name: &str,
+        role: Role,
+        terms: OperatorTerms,
+        account: &str,
+    ) -> Result<(), OperatorError> {
+        self.put(name, role, terms, Shown::Account(account.to_owned()))
     }
 
     fn put(&self, name: &str, role: Role, terms: OperatorTerms, shows: Shown) -> Result<(), OperatorError> {

@@ -80,6 +80,12 @@ impl Invitations {
         }))
     }
 
+    /// The names of the operators who have this account, as of the last call of `find`.
+    pub(crate) fn of_account(&self, account: &str) -> Vec<String> {
+        let known = self.known.borrow();
+        known.iter().filter(|it| it.account() == Some(account)).map(|operator| operator.name.clone()).collect()
+    }
+
     fn look(&self) -> Result<(), OperatorError> {
         let _reading = self.reading.lock();
         let mut now = self.operators.all()?;

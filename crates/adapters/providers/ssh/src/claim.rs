@@ -1,6 +1,7 @@
 //! Reads the claim: a file on a host that says which cluster it belongs to. It is created atomically, so a host has one cluster.
 
 use muster_provider::Tags;
+use muster_ssh::Target;
 use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,9 @@ pub(crate) struct Claim {
     /// The tokens of the owners from whom it was taken over.
     #[serde(default)]
     pub(crate) previous: Vec<ClientToken>,
+    /// The address of the controller that manages the cluster, from a file of its own.
+    #[serde(skip)]
+    pub(crate) controller: Option<String>,
 }
 
 impl Claim {
@@ -44,10 +48,20 @@ impl Claim {
     pub(crate) fn conflict(&self) -> String {
         format!("already {} of cluster {}, owned by {}, since {}", self.node, self.cluster, self.owner, self.since)
     }
+
+    /// The hint for it.
+    pub(crate) fn hint(&self) -> String {
+        let Some(server) = &self.controller else { return CLAIMED_HINT.to_owned() };
+        format!(
+            "a controller manages that cluster: run `muster context add {} --server {server}`; if the controller is lost, run \
+             `muster state restore BACKUP`",
+            self.cluster
+        )
+    }
 }
 
 /// The hint for a host that another cluster has claimed.
-pub(crate) const CLAIMED_HINT: &str = "if that is your cluster and its state was lost, run `muster state adopt --file FILE`; otherwise remove the host from that \
+pub(crate) const CLAIMED_HINT: &str = "to share a colleague's cluster, let them run `muster state move ssh://HOST`; if it is yours and its state was lost, run `muster state adopt --file FILE`; otherwise remove the host from that \
      cluster, or if that no longer exists, run `sudo sh /var/lib/muster-host/remove` on the host";
 
 /// The state of a host.
@@ -58,7 +72,7 @@ pub(crate) struct Found {
     pub(crate) is_installed: bool,
 }
 
-/// Parses the output of the shell function `look`: the agent's state, and the claim if there is one.
+/// Parses the output of the shell function `look`: the agent's state, and the controller and the claim if there are any.
 pub(crate) fn parse(text: &str) -> Option<Found> {
     let (first, rest) = text.split_once('\n')?;
     let (runs, is_installed) = match first {
@@ -67,7 +81,12 @@ pub(crate) fn parse(text: &str) -> Option<Found> {
         "none" => (false, false),
         _ => return None,
     };
-    let claim = if rest.trim().is_empty() { None } else { Some(serde_json::from_str(rest).ok()?) };
+    let (controller, rest) = match rest.strip_prefix("controller ").and_then(|rest| rest.split_once('\n')) {
+        Some((server, rest)) => (server.parse::<Target>().ok().map(|host| format!("ssh://{host}")), rest),
+        None => (None, rest),
+    };
+    let claim =
+        if rest.trim().is_empty() { None } else { Some(Claim { controller, ..serde_json::from_str(rest).ok()? }) };
     Some(Found { claim, runs, is_installed })
 }
 
@@ -86,6 +105,7 @@ mod tests {
             tags: Tags::new(),
             id: None,
             previous: Vec::new(),
+            controller: None,
             since: "2026-12-20T20:00:00Z".parse().unwrap(),
         };
         let text = format!("runs\n{}\n", serde_json::to_string(&claim).unwrap());

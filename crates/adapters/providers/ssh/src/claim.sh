@@ -2,10 +2,11 @@
 home=/var/lib/muster-host
 claim_file=$home/claim.json
 
-# Prints the agent's state and the claim.
+# Prints the agent's state, the address of the cluster's controller, and the claim.
 look() {
     ensure_init
     if agent_runs; then echo runs; elif [ -x "$program" ] && [ -e "$data/bootstrap.json" ]; then echo stands; else echo none; fi
+    if [ -s "$home/controller" ]; then echo "controller $(head -n 1 "$home/controller")"; fi
     if [ -e "$claim_file" ]; then cat "$claim_file"; fi
 }
 
@@ -21,7 +22,7 @@ inventory() {
     sed 's/:.*//; s/^/user /' /etc/passwd
 }
 
-# CLAIM TOKEN SPARE BOOTSTRAP REMOVAL: takes the host if it has neither a claim nor an agent, or if it is claimed with the token
+# CLAIM TOKEN SPARE BOOTSTRAP REMOVAL CONTROLLER: takes the host if it has neither a claim nor an agent, or if it is claimed with the token
 # SPARE. A link is made or fails, whoever else tries at the same time. `cat` writes the files, because shells do not name the
 # cause of a failure.
 take() {
@@ -36,6 +37,7 @@ take() {
     [ -e "$claim_file" ] || return 1
     is_claimed_by "$2" || return 0
     printf '%s\n' "$5" | cat >"$home/remove" || return 1
+    [ -z "$6" ] || printf '%s\n' "$6" | cat >"$home/controller" || return 1
     flush "$home/remove" "$home"
     [ -n "$4" ] || return 0
     [ -s "$home/inventory" ] || inventory >"$home/inventory" || return 1
@@ -130,6 +132,7 @@ hand_over() {
     ensure_init
     if agent_runs; then stop_agent || return 1; fi
     for file in $files; do mv -f "$file.new" "$file" || return 1; done
+    rm -f "$home/controller"
     flush "$data" "$home"
     if [ -x "$program" ] && [ -e "$data/bootstrap.json" ]; then start_agent; fi
 }

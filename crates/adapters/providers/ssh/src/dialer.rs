@@ -16,6 +16,7 @@ use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
 use crate::absence::Absences;
+use crate::claim::Claim;
 use crate::record::{Record, Records, Route};
 
 /// The timeout of a connection by a way that is not known to work, in case a firewall drops packets.
@@ -24,6 +25,8 @@ const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct HostDialer {
     client: Client,
     records: Records,
+    /// On a controller: confirms that the sender of the command still reaches the controller's own host.
+    witness: Option<String>,
     pub(crate) absences: Arc<Absences>,
     /// By their addresses, which are ambiguous if a VPN connects several sites.
     hosts: Mutex<HashMap<IpAddr, Record>>,
@@ -50,11 +53,17 @@ impl HostRoute {
     }
 }
 
+fn is_this_host(record: &Record) -> bool {
+    let claim = fs_err::read("/var/lib/muster-host/claim.json").ok();
+    claim.and_then(|text| serde_json::from_slice::<Claim>(&text).ok()).is_some_and(|claim| claim.is_of(record))
+}
+
 impl HostDialer {
-    pub(crate) fn new(client: Client, records: Records) -> Self {
+    pub(crate) fn new(client: Client, records: Records, witness: Option<String>) -> Self {
         Self {
             client,
             records,
+            witness,
             absences: Arc::default(),
             hosts: Mutex::default(),
             ways: Mutex::default(),
@@ -218,7 +227,11 @@ impl Dialer for HostDialer {
     async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
         let record = self.records.read(machine)?;
         let record = record.ok_or_else(|| io::Error::other(format!("{machine} is no host of this cluster")))?;
-        self.client.log_in_anew(&record.target).await.map_err(unreachable)
+        self.client.log_in_anew(&record.target).await.map_err(unreachable)?;
+        match &self.witness {
+            Some(witness) if is_this_host(&record) => muster_ssh::witness::ask(witness).await,
+            _ => Ok(()),
+        }
     }
 
     /// A command on the host is the test, because ICMP does not pass jump hosts.

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use muster_doc::Tree;
 use muster_provider::{
-    ExistingHosts, Handover, HostClaim, HostFirewall, HostRule, LoginAccount, MachineBatch, PasswordKind,
+    ExistingHosts, Handover, HostClaim, HostFirewall, HostLogin, HostRule, LoginAccount, MachineBatch, PasswordKind,
     ProviderError, Recognised, Remains, Tags,
 };
 use muster_ssh::{Problem, Target};
@@ -21,6 +21,14 @@ use crate::settings::is_anchored;
 impl SshProvider {
     fn targets(&self, hosts: &[MachineBatch]) -> BTreeSet<Target> {
         hosts.iter().filter_map(|host| self.target(host.settings.as_ref()).ok()).collect()
+    }
+
+    async fn renew_route(&self, record: Record) -> std::io::Result<()> {
+        let Some(address) = record.address else { return Ok(()) };
+        let session = self.logins.plain(&record.target).await.map_err(std::io::Error::other)?;
+        self.dialer.forget(&record);
+        let route = Box::pin(self.dialer.find_route(&session, &record.token, address)).await?;
+        self.records.write(&Record { route, ..record })
     }
 
     /// Checks and claims the host, and copies the program to it.
@@ -178,10 +186,13 @@ impl ExistingHosts for SshProvider {
     }
 
     async fn login_key(&self, host: &Tree) -> Option<String> {
+        let session = self.logins.plain(&self.target(Some(host)).ok()?).await.ok()?;
+        if let Some(key) = self.personal_key(&session).await {
+            return Some(key.line);
+        }
         if let Some(key) = self.accepted_key(host).await {
             return Some(key);
         }
-        let session = self.logins.plain(&self.target(Some(host)).ok()?).await.ok()?;
         Some(session.public_key().await.ok()?.line)
     }
 
@@ -241,6 +252,22 @@ impl ExistingHosts for SshProvider {
     fn recorded(&self) -> Result<Vec<(String, Option<NodeName>)>, ProviderError> {
         let records = self.records.all().map_err(on_disk("list"))?.into_iter();
         Ok(records.map(|record| (record.target.host.clone(), record.is_machine().then_some(record.name))).collect())
+    }
+
+    fn recorded_logins(&self) -> Result<Vec<HostLogin>, ProviderError> {
+        let config = &self.logins.client.settings().config;
+        let records = self.records.all().map_err(on_disk("list"))?.into_iter();
+        Ok(records.map(|record| record.target.into_login(config.clone())).collect())
+    }
+
+    async fn renew_routes(&self) -> Result<Vec<(NodeName, String)>, ProviderError> {
+        let records = self.records.all().map_err(on_disk("list"))?;
+        let nodes = records.into_iter().filter(Record::is_machine);
+        let results = nodes.map(async |record| {
+            let name = record.name.clone();
+            self.renew_route(record).await.err().map(|error| (name, muster_stdx::chain(&error)))
+        });
+        Ok(join_all(results).await.into_iter().flatten().collect())
     }
 
     fn give_up(&self, host: &str) -> Result<(), ProviderError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{Factory, OpenContext, Provider, ProviderError, SettingKeys};
+use muster_provider::{Factory, HostLogin, OpenContext, Provider, ProviderError, SettingKeys};
 use muster_ssh::install::Programs;
 use muster_ssh::{Client, Settings as ClientSettings};
 
@@ -20,6 +20,27 @@ pub struct SshFactory {
     pub program: PathBuf,
     /// Replaces `~/.ssh/config` unless the cluster file names another one.
     pub config: Option<PathBuf>,
+    /// Set on a host to which `muster state move` has brought the state.
+    pub controller: Option<ControllerLogin>,
+}
+
+/// How a controller logs in with its own key. The settings `config`, `key` and `jump` describe the computers of people.
+#[derive(Debug, Clone)]
+pub struct ControllerLogin {
+    /// The settings of `ssh`, with the key.
+    pub config: PathBuf,
+    /// Replaces `config` if the cluster has a password for `sudo`.
+    pub config_for_password: Option<PathBuf>,
+    /// The folder in which hosts that refuse the key are noted.
+    pub refusals: PathBuf,
+    /// The controller's address, as `muster context add` takes it.
+    pub server: String,
+    /// The public keys of the person who has sent the command.
+    pub personal_keys: Vec<String>,
+    /// The name of that person's `muster_ssh::witness`.
+    pub witness: Option<String>,
+    /// The hosts on which the key is not meant for that person's clusters, in lower case.
+    pub reserved_hosts: Vec<String>,
 }
 
 #[async_trait]
@@ -45,15 +66,27 @@ impl Factory for SshFactory {
         settings.sudo_password.into_iter().chain(settings.password).collect()
     }
 
+    fn host_login(&self, block: Option<&Tree>, host: &Tree) -> Option<HostLogin> {
+        let cluster = settings::read(block).0;
+        let target = settings::read(Some(host)).0.target(&cluster)?;
+        Some(target.into_login(cluster.config.or_else(|| self.config.clone())))
+    }
+
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
         let (settings, diagnostics) = settings::read(context.settings.as_ref());
         if let Some(diagnostic) = diagnostics.first() {
             return Err(ProviderError::permanent("open", &diagnostic.message).hint(&diagnostic.hint));
         }
         let no_folder = |error| ProviderError::permanent("open", "cannot create a folder for sockets").source(error);
-        let config = settings.config.clone().or_else(|| self.config.clone());
-        let client = ClientSettings { config, ..ClientSettings::new(&context.runtime_dir) };
         let password = settings.sudo_password.as_ref().and_then(|name| context.credentials.get(name).cloned());
+        let own_config = self.controller.as_ref().map(|controller| {
+            let for_password = controller.config_for_password.as_ref().filter(|_| password.is_some());
+            for_password.unwrap_or(&controller.config).clone()
+        });
+        let refusals = self.controller.as_ref().map(|controller| controller.refusals.clone());
+        let uses_only_config = own_config.is_some();
+        let config = own_config.or_else(|| settings.config.clone()).or_else(|| self.config.clone());
+        let client = ClientSettings { config, uses_only_config, refusals, ..ClientSettings::new(&context.runtime_dir) };
         let client = Client::new(client).map_err(no_folder)?;
         if let Some(password) = settings.password.as_ref().and_then(|name| context.credentials.get(name)) {
             client.set_password(password.clone());
@@ -65,6 +98,7 @@ impl Factory for SshFactory {
                 scope: context.scope,
                 settings,
                 password,
+                controller: self.controller.clone(),
                 programs: Arc::new(Programs::new(&self.program)),
             },
         )))

@@ -28,7 +28,8 @@ pub(crate) async fn take(
 pub(crate) fn taking(claim: &Claim, spare: Option<&ClientToken>, user_data: &str) -> String {
     let [text, token, spare] = [json!(claim), json!(claim.token), json!(spare)].map(|value| value.to_string());
     let removal = removal(&claim.token, Undo::Own);
-    format!("take {} || exit 1", [text.as_str(), &token, &spare, user_data, &removal].map(quote).join(" "))
+    let controller = claim.controller.as_deref().unwrap_or_default();
+    format!("take {} || exit 1", [text.as_str(), &token, &spare, user_data, &removal, controller].map(quote).join(" "))
 }
 
 pub(crate) fn require_own(found: Found, claim: &Claim) -> Result<(), Refusal> {
@@ -73,7 +74,7 @@ impl Refusal {
     pub(crate) fn words(&self, host: &str) -> (String, String) {
         match self {
             Self::Ssh(error) => (error.to_string(), error.problem.hint().replace("HOST", host)),
-            Self::Taken(claim) => (format!("{host}: {}", claim.conflict()), CLAIMED_HINT.to_owned()),
+            Self::Taken(claim) => (format!("{host}: {}", claim.conflict()), claim.hint()),
             Self::OtherAgent => (
                 format!("{host}: already a node of a cluster of another provider"),
                 "/var/lib/muster/bootstrap.json on the host names that cluster; a machine can have only one agent"

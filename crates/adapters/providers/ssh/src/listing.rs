@@ -1,5 +1,6 @@
 //! Finds the state of hosts. Logs in only where the agent is not reachable, because log-ins are the main cost of a large cluster.
 
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -57,6 +58,9 @@ impl SshProvider {
         if lacks_password && self.wanted_network(record) != record.network {
             return Some(diagnosed(record, "its `network` has changed".to_owned(), RUN_UP));
         }
+        if lacks_password && let Ok(Some(lost)) = timeout_at(deadline, self.lost_address(record)).await {
+            return Some(diagnosed(record, format!("{} no longer has the address {lost}", record.target), RUN_UP));
+        }
         if lacks_password && (is_reachable || timeout_at(deadline, self.dialer.finds_agent(record)).await == Ok(true)) {
             return Some(running);
         }
@@ -70,6 +74,12 @@ impl SshProvider {
             machine.tags.insert(UNREACHABLE_TAG.to_owned(), String::new());
         }
         Some(machine)
+    }
+
+    /// The node's address, if its host lacks that now. Needs no root.
+    async fn lost_address(&self, record: &Record) -> Option<IpAddr> {
+        let found = Addresses::read(&self.logins.plain(&record.target).await.ok()?).await.ok()?;
+        record.address.filter(|address| !found.has(*address))
     }
 
     /// `None` if the host was never claimed.

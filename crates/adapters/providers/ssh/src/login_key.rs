@@ -1,5 +1,6 @@
 //! Makes sure that the key with which Muster logs in to a host works during and after its time in the cluster.
 
+use muster_ssh::install::PublicKey;
 use muster_ssh::{Session, SshError};
 use muster_types::shell::quote;
 
@@ -24,6 +25,16 @@ impl SshProvider {
         self.logins.client.install_key(session.target(), &key).await
     }
 
+    /// On a controller: the key with which the person who has sent the command logs in to this account. Nobody could reach the
+    /// controller's host without such a key.
+    pub(crate) async fn personal_key(&self, session: &Session) -> Option<PublicKey> {
+        let offered = &self.owner.controller.as_ref()?.personal_keys;
+        let authorized = session.run("grep -v '^[[:space:]]*#' ~/.ssh/authorized_keys").await.ok()?.text().ok()?;
+        let is_authorized = |line: &&String| line.split_whitespace().nth(1).is_some_and(|key| authorized.contains(key));
+        let line = offered.iter().find(is_authorized)?;
+        Some(PublicKey { name: line.split_whitespace().nth(2).unwrap_or("of SSH").to_owned(), line: line.clone() })
+    }
+
     /// Before the cluster's keys are removed: if the key of this log-in is only among them, it gets a line of its own.
     pub(crate) async fn keep_key(&self, root: &Session, record: &Record) -> Result<(), SshError> {
         let own = Box::pin(self.logins.client.connect(root.target())).await?;
@@ -31,7 +42,10 @@ impl SshProvider {
         if run("block; exit 0").await?.is_empty() {
             return Ok(());
         }
-        let accepted = Box::pin(self.logins.client.accepted_key(root.target())).await;
+        let accepted = match self.personal_key(&own).await {
+            None => Box::pin(self.logins.client.accepted_key(root.target())).await,
+            personal => personal,
+        };
         let Some(key) = accepted.or(own.public_key().await.ok()) else { return Ok(()) };
         let Some(text) = key.line.split_whitespace().nth(1).map(quote) else { return Ok(()) };
         let is_ours = |found: crate::claim::Found| found.claim.is_some_and(|claim| claim.token == record.token);

@@ -193,6 +193,7 @@ impl SshProvider {
             since: record.created_at,
             id: Some(record.id()),
             previous: Vec::new(),
+            controller: self.owner.controller.as_ref().map(|controller| controller.server.clone()),
         }
     }
 }

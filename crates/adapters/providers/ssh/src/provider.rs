@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 
 use crate::addresses::Addresses;
 use crate::dialer::HostDialer;
+use crate::factory::ControllerLogin;
 use crate::handover::Handovers;
 use crate::host;
 use crate::logins::Logins;
@@ -45,6 +46,7 @@ pub(crate) struct Owner {
     /// For `sudo`.
     pub(crate) password: Option<Redacted<String>>,
     pub(crate) programs: Arc<Programs>,
+    pub(crate) controller: Option<ControllerLogin>,
 }
 
 pub(crate) struct SshProvider {
@@ -104,7 +106,8 @@ async fn require_claim(
 
 impl SshProvider {
     pub(crate) fn new(client: Client, records: Records, owner: Owner) -> Self {
-        let dialer = Arc::new(HostDialer::new(client.clone(), records.clone()));
+        let witness = owner.controller.as_ref().and_then(|controller| controller.witness.clone());
+        let dialer = Arc::new(HostDialer::new(client.clone(), records.clone(), witness));
         Self {
             logins: Arc::new(Logins::new(client, Arc::clone(&dialer.absences), owner.password.clone())),
             early_logins: parking_lot::Mutex::default(),
@@ -141,6 +144,10 @@ impl SshProvider {
         let target = settings::read(settings).0.target(&self.owner.settings);
         let target = target.ok_or_else(|| refused("the provider `ssh` cannot create machines"))?;
         target.check().map_err(|error| refused(&error.to_string()))?;
+        if self.owner.controller.as_ref().is_some_and(|it| it.reserved_hosts.contains(&target.host.to_lowercase())) {
+            let message = format!("the controller's access to {} is only for backups or jumps", target.host);
+            return Err(ProviderError::permanent("create", message).hint("add it with an account of your own there"));
+        }
         Ok(target)
     }
 

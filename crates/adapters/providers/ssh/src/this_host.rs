@@ -37,6 +37,7 @@ impl ThisHost {
             since: Timestamp::now(),
             id: None,
             previous: Vec::new(),
+            controller: None,
         };
         let found = inspect(":")?;
         // The cluster may have another CA by now, after a rotation or a takeover.

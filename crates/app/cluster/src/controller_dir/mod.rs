@@ -1,7 +1,13 @@
-//! Paths and locks of the controller's own folder and socket.
+//! Paths and locks of the controller's own folder and socket, and what a controller has that was installed on a host.
 
 mod address;
+pub mod handover;
+pub mod installation;
+pub mod logins;
 pub mod operators;
+pub mod orders;
+pub mod own_key;
+pub mod restart;
 
 use std::path::{Path, PathBuf};
 

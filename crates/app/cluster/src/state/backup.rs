@@ -26,6 +26,16 @@ pub struct Written {
 
 /// Other commands may run meanwhile. The file appears only when it is complete. Blocks.
 pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Written, Failure> {
+    write_part(file, key, &|_| true, context)
+}
+
+/// The same with only those documents and files whose names `is_wanted` accepts.
+pub(crate) fn write_part(
+    file: &Path,
+    key: Option<&Key>,
+    is_wanted: &dyn Fn(&str) -> bool,
+    context: &Context,
+) -> Result<Written, Failure> {
     // Creates or converts the state.
     context.store()?;
     let folder = crate::file::read::folder(file);
@@ -43,7 +53,9 @@ pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Writte
         None => (context.paths.database(), queue_file(context)),
     };
     let mut copy = work.join("backup");
-    muster_store_sql::back_up(&records, &copy, || entries(shared.is_some(), context))?;
+    muster_store_sql::back_up(&records, &copy, || {
+        Ok(entries(shared.is_some(), context)?.into_iter().filter(|entry| is_wanted(&entry.path)).collect())
+    })?;
     let has_queue = file_has_tasks(&queue)?;
     if has_queue {
         muster_store_sql::snapshot(&queue, &work.join("queue"))?;
@@ -61,6 +73,11 @@ pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Writte
     Ok(Written { clusters, has_queue })
 }
 
+/// Fails unless the file can encrypt backups.
+pub fn check_key(file: &Path) -> Result<(), StoreError> {
+    Ok(Key::read(file).map(drop)?)
+}
+
 /// Removes what killed backups have left in the state folder.
 pub fn remove_unfinished(context: &Context) {
     for entry in fs_err::read_dir(&context.paths.state).into_iter().flatten().flatten() {
@@ -71,12 +88,12 @@ pub fn remove_unfinished(context: &Context) {
     }
 }
 
-pub(super) fn queue_file(context: &Context) -> PathBuf {
+pub(crate) fn queue_file(context: &Context) -> PathBuf {
     context.paths.tasks().join(QUEUE_FILE)
 }
 
 /// Whether the file of a queue exists, and contains tasks or schedules.
-pub(super) fn file_has_tasks(path: &Path) -> Result<bool, StoreError> {
+pub(crate) fn file_has_tasks(path: &Path) -> Result<bool, StoreError> {
     Ok(path.exists() && has_entries(&Connection::existing(path, &QUEUE)?)?)
 }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::backend;
 use super::files::HOME;
 use crate::context::Context;
+use crate::controller_dir::handover;
 
 #[derive(Serialize, Deserialize)]
 struct Home {
@@ -30,10 +31,16 @@ pub fn elsewhere(cluster: &ClusterName, context: &Context) -> Result<Option<Stri
 }
 
 pub(crate) fn require_here(cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
+    handover::require_settled(cluster, &context.paths)?;
     let Some(home) = elsewhere(cluster, context)? else { return Ok(()) };
     let message = format!("the machines of cluster {cluster} can only be managed from {home}");
     let hint = format!("run the command there; if that machine is lost, run `muster down {cluster} --give-up`");
     Err(Failure::new(message, hint, ExitStatus::FAILED))
+}
+
+/// Whether only this machine can manage the machines of a cluster.
+pub(crate) fn is_tied(record: &ClusterRecord, context: &Context) -> bool {
+    Uses::of(record).needs_home(context)
 }
 
 /// What a cluster uses, as far as it can tie it to a machine.

@@ -237,7 +237,7 @@ fn lock(connection: &Connection) -> Result<Moves, StoreError> {
     Ok(Moves::read(connection)?)
 }
 
-fn exclude_controller(paths: &Paths) -> Result<FileLock, Failure> {
+pub fn exclude_controller(paths: &Paths) -> Result<FileLock, Failure> {
     ControllerDir::of(paths).lock().map_err(|_| controller_runs())
 }
 
@@ -285,6 +285,32 @@ fn clusters(records: &Connection) -> Result<Vec<ClusterRecord>, Failure> {
         clusters.push(serde_json::from_str(row.text(0).map_err(failure)?).map_err(anyhow::Error::from)?);
     }
     Ok(clusters)
+}
+
+/// Fails while another process changes a cluster of the state folder.
+pub fn require_idle(paths: &Paths) -> Result<(), Failure> {
+    let records = Connection::open(&paths.database(), &RECORDS)?;
+    let lease = held_leases(&records, &holder("")?)?.pop();
+    lease.map_or(Ok(()), |lease| Err(StoreError::Leased { lease: Box::new(lease) }.into()))
+}
+
+/// After the whole state has moved to another machine. Returns the folder with the output of tasks, which stays, if there is any.
+pub fn delete_databases(paths: &Paths) -> Result<Option<PathBuf>, Failure> {
+    let reserve = paths.tasks().join(QUEUE_FILE).with_extension("reserve");
+    if reserve.exists() {
+        fs_err::remove_file(reserve)?;
+    }
+    let Some(folder) = retire(paths)? else { return Ok(None) };
+    for entry in fs_err::read_dir(&folder)? {
+        let path = entry?.path();
+        if path.is_file() {
+            fs_err::remove_file(path)?;
+        } else {
+            // Only if it is empty.
+            fs_err::remove_dir(path).ok();
+        }
+    }
+    Ok(fs_err::remove_dir(&folder).is_err().then_some(folder))
 }
 
 /// Renames the databases of the folder into a new subfolder, which it returns.

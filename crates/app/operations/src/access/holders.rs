@@ -1,23 +1,26 @@
 //! Reports who has held the state, and what ends the access that a copy of it gives.
 
+use muster_api::access::Credentials;
 use muster_app::error::Failure;
 use muster_cluster::agents::rotation::holders::Holder;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::installation::Installation;
-use muster_cluster::controller_dir::{ControllerDir, operators, restart};
+use muster_cluster::controller_dir::{ControllerDir, logins, operators, restart};
 use muster_pki::Secrets;
 
 use super::of_cluster::ClusterAccess;
 use super::report::{AccessItem, AccessReport};
 use crate::ca::authorities;
 
-/// Leaves the holders whose names `is_meant` accepts to the user, with the remedies, and lists the others.
+/// Leaves the holders who are this person to the user, with the remedies, and lists the others.
 pub(super) fn add_to(
     report: &mut AccessReport,
     clusters: &[ClusterAccess],
-    is_meant: impl Fn(&str) -> bool,
+    is_own_name: impl Fn(&str) -> bool,
+    person: &Credentials,
     context: &Context,
 ) -> Result<(), Failure> {
+    let is_meant = |name: &str| is_own_name(name) || person.operators.contains(name);
     let place = if context.shared()?.is_some() { "its database" } else { "the account that has it" };
     for cluster in clusters {
         let name = &cluster.opened.name;
@@ -46,28 +49,33 @@ pub(super) fn add_to(
 
     let borrowers = Installation::read(context)?.map(|installation| installation.backup_holders).unwrap_or_default();
     for operator in borrowers.iter().filter(|operator| is_meant(operator)) {
-        let detail = "may have the key of the scheduled backups; unless you have done so, give them a new one";
+        let detail = "may have the key of the scheduled backups; first give them a new one, with `muster state move`";
         report.remaining.push(AccessItem::new("secret", operator, detail));
     }
-    add_controller_host(report, &is_meant, context)?;
+    add_other_hosts(report, person, context)?;
     if report.names_holder() { add_other_keys(report, context) } else { Ok(()) }
 }
 
-/// Muster cannot end an account on the host of its controller, unless that is a node.
-fn add_controller_host(
-    report: &mut AccessReport,
-    is_meant: &impl Fn(&str) -> bool,
-    context: &Context,
-) -> Result<(), Failure> {
+/// The accounts that an installed controller knows as the person's, and that the command does not end.
+fn add_other_hosts(report: &mut AccessReport, person: &Credentials, context: &Context) -> Result<(), Failure> {
     let Some(Installation { server, .. }) = Installation::here(context)? else { return Ok(()) };
-    if restart::own_claim()?.is_none() {
-        let all = ControllerDir::of(&context.paths).operators().all().map_err(operators::failed)?;
-        for account in all.iter().filter(|operator| is_meant(&operator.name)).filter_map(|operator| operator.account())
-        {
-            let detail =
-                format!("is on {server}, which is no node; end the access to it, since root there has the state");
-            report.remaining.push(AccessItem::new("account", account, &detail));
-        }
+    let is_node = restart::own_claim()?.is_some();
+    let all = ControllerDir::of(&context.paths).operators().all().map_err(operators::failed)?;
+    let (own, others): (Vec<_>, Vec<_>) = all.iter().partition(|operator| person.operators.contains(&operator.name));
+    for account in own.iter().filter_map(|operator| operator.account()) {
+        let is_shared = account == "root" || others.iter().any(|other| other.account() == Some(account));
+        let detail = if !is_node {
+            format!("is on {server}, which is no node; end the access to it, since root there has the state")
+        } else if person.account.as_deref() != Some(account) && !is_shared {
+            format!("is this operator's on {server}; `muster access end {account}` ends it")
+        } else {
+            continue;
+        };
+        report.remaining.push(AccessItem::new("account", account, &detail));
+    }
+    for account in logins::reserved_accounts(&person.operators, context)? {
+        let detail = "is on a host for backups or jumps, which is no node; end this person's access to it";
+        report.remaining.push(AccessItem::new("account", &account, detail));
     }
     Ok(())
 }

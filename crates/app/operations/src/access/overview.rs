@@ -1,6 +1,6 @@
 //! Lists the SSH keys of all nodes with their owners, and who has held the state.
 
-use muster_api::access::KeySearch;
+use muster_api::access::{Credentials, KeySearch};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 
@@ -26,6 +26,6 @@ pub async fn list(context: &Context) -> Result<AccessReport, Failure> {
         key_findings::list(cluster, cluster.keys().collect(), &owners, &mut report);
         cluster.add_problems(&mut report);
     }
-    holders::add_to(&mut report, &clusters, |_| false, context)?;
+    holders::add_to(&mut report, &clusters, |_| false, &Credentials::default(), context)?;
     Ok(report)
 }

@@ -6,6 +6,7 @@ use muster_api::OwnerLogin;
 use muster_api::access::{Credentials, Ending, Endings, KeySearch, is_name_of};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::installation::Installation;
 use muster_cluster::controller_dir::{ControllerDir, operators};
 use muster_cluster::resources::{learning, people};
 use muster_doc::suggest::closest;
@@ -100,7 +101,8 @@ pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAc
         KeyFindings { cluster, owners: &access.owners, request, person: &access.credentials }
             .add_to(&mut access.report)?;
     }
-    holders::add_to(&mut access.report, &access.clusters, |name| request.means(name, None), context)?;
+    let is_own_name = |name: &str| request.means(name, None);
+    holders::add_to(&mut access.report, &access.clusters, is_own_name, &access.credentials, context)?;
     Ok(access)
 }
 
@@ -219,7 +221,7 @@ impl PersonAccess {
     }
 
     /// Fails if the owner logs in to a host with this account, or with one of these keys.
-    pub async fn refuse_lockout(&self) -> Result<(), Failure> {
+    pub async fn refuse_lockout(&self, context: &Context) -> Result<(), Failure> {
         for cluster in &self.clusters {
             for (node, login) in cluster.logins().await? {
                 let OwnerLogin::Account { name, key } = login else { continue };
@@ -232,10 +234,13 @@ impl PersonAccess {
                     None => continue,
                 };
                 let message = format!("nothing was changed: Muster logs in to {}:{node} {what}", cluster.opened.name);
-                return Err(Failure::usage(
-                    message,
-                    format!("give it another log-in first, or add `--except {exception}`"),
-                ));
+                let hint = match Installation::here(context)? {
+                    Some(_) => {
+                        "first run `muster up` in your clone, which lets the controller use your accounts".into()
+                    }
+                    None => format!("give it another log-in first, or add `--except {exception}`"),
+                };
+                return Err(Failure::usage(message, hint));
             }
         }
         Ok(())

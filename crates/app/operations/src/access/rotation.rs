@@ -8,6 +8,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::agents::on_each;
 use muster_cluster::agents::rotation::{self, Reasons};
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::installation::Installation;
 use muster_cluster::controller_dir::{ControllerDir, operators};
 use muster_cluster::open::Opened;
 use muster_cluster::select::select;
@@ -36,6 +37,9 @@ pub struct RotationPlan {
 
 /// Changes nothing.
 pub async fn plan(scope: Scope, context: &Context) -> Result<RotationPlan, Failure> {
+    if scope != Scope::Theft {
+        Installation::require_private_backups(context)?;
+    }
     let mut plan = RotationPlan { report: AccessReport::default(), scope, clusters: Vec::new(), named: Vec::new() };
     match scope {
         Scope::Cluster => Box::pin(plan.add_cluster(None, context)).await?,

@@ -70,19 +70,25 @@ pub fn read_key(file: Option<&Path>) -> Result<Option<Key>, Failure> {
 }
 
 /// `file` must not exist; default: a name with the date, in the current folder.
+pub fn new_file(file: Option<PathBuf>) -> Result<PathBuf, Failure> {
+    let named = || PathBuf::from(format!("muster-{}.{ENDING}", Timestamp::now().strftime("%Y%m%d-%H%M%S")));
+    let file = file.unwrap_or_else(named);
+    if file.exists() {
+        return Err(Failure::usage(format!("{} already exists", file.display()), "choose another file"));
+    }
+    Ok(file)
+}
+
 pub fn back_up(
     file: Option<PathBuf>,
     key: Option<&Key>,
     transfers: &Transfers,
     context: &Context,
 ) -> Result<BackupResult, Failure> {
-    let named = || PathBuf::from(format!("muster-{}.{ENDING}", Timestamp::now().strftime("%Y%m%d-%H%M%S")));
-    let file = file.unwrap_or_else(named);
-    if file.exists() {
-        return Err(Failure::usage(format!("{} already exists", file.display()), "choose another file"));
-    }
+    let file = new_file(file)?;
     let authorities = crate::ca::authorities(context).names()?;
-    let Written { clusters, has_queue } = backup::write(&file, key, context)?;
+    let Written { clusters, has_queue } =
+        state::backup_log::keys::recording(context, || backup::write(&file, key, context))?;
     let unfinished = transfers.list().iter().filter(|found| !found.state.has_ended()).count();
     if unfinished > 0 {
         context.reporter.warning(&format!("unfinished transfers are not in the backup: {unfinished}"));
@@ -132,6 +138,7 @@ pub async fn restore(
 /// Takes control of the nodes that are still running.
 async fn take_over(record: &ClusterRecord, context: &Context) -> Result<RestoredCluster, Failure> {
     let nodes = context.store()?.nodes(&record.name).await?.len();
+    state::backup_log::keys::record_restored(&record.name, context)?;
     // Lets providers rebuild records that the backup lacks, before they are opened again. Failures are reported below.
     if let Ok(providers) = context.providers_of(record).await {
         providers.list(&[(CLUSTER_TAG.to_owned(), record.owner_tag.clone())].into()).await.ok();

@@ -4,6 +4,7 @@ use muster_api::Condition;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::installation::Installation;
 use muster_cluster::state::backup_log::BackupLog;
 use muster_cluster::state::controllers::{Controllers, Member};
 use muster_store::StoreError;
@@ -19,6 +20,8 @@ pub struct StateOverview {
     pub place: String,
     /// Whether the state is in `PostgreSQL`.
     pub is_shared: bool,
+    /// The address of the controller, if `muster state move` has installed it on a host.
+    pub server: Option<String>,
     /// The controllers that have recently reached a shared state.
     pub controllers: Vec<SharingController>,
     /// When the last scheduled backup was made.
@@ -48,6 +51,7 @@ pub fn overview(context: &Context) -> Result<StateOverview, Failure> {
         version: VERSION,
         is_shared: server.is_some(),
         place: server.map_or_else(|| context.paths.state.display().to_string(), |server| server.location()),
+        server: Installation::here(context)?.map(|installation| installation.server),
         controllers,
         backup_at: log.as_ref().and_then(|log| log.last_at),
         backups: log.map(|log| log.condition(Timestamp::now())),

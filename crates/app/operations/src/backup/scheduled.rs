@@ -61,7 +61,7 @@ impl Schedule {
         })?;
         // It marks the backups of this schedule, also those that the database forgets.
         let ending = format!("-{:08x}.{ENDING}", log.since.as_microsecond() & 0xffff_ffff);
-        let is_due = log.due_in(now).is_zero() || log.keys.are_outdated(context);
+        let is_due = log.due_in(now).is_zero() || log.keys.are_outdated(context) || log.has_other_key(&self.key);
         // Before the folder is created anew.
         let listed = if is_due || !log.vanished.is_empty() { self.names(runtime) } else { None };
         let have_returned = match &listed {
@@ -87,6 +87,7 @@ impl Schedule {
             log.files.push(name.clone());
             (log.last_at, log.problem) = (Some(now), None);
             log.keys = keys.clone();
+            log.set_key(&self.key);
         })?;
         for old in log.files.iter().rev().skip(self.keep).rev() {
             // The storage may forbid deletions on purpose.

@@ -43,7 +43,13 @@ pub async fn list(folder: &StoragePath) -> Result<BackupList, Failure> {
 }
 
 /// `place` is a backup, or a folder whose newest one is meant.
-pub async fn verify(mut place: StoragePath, key: Option<&Key>, context: &Context) -> Result<BackupContents, Failure> {
+pub async fn verify(place: StoragePath, key: Option<&Key>, context: &Context) -> Result<BackupContents, Failure> {
+    let (name, copy) = fetch(place, context).await?;
+    contents::verify(&name, copy, key, context).await
+}
+
+/// Copies such a backup into a file without a name. Also returns where it is from.
+pub async fn fetch(mut place: StoragePath, context: &Context) -> Result<(String, std::fs::File), Failure> {
     if place.stat().await.map_err(|error| failed(&error))?.is_folder() {
         let newest = list(&place).await?.backups.pop();
         place = place.join(&newest.ok_or_else(|| anyhow::anyhow!("{} has no file *.{ENDING}", place.location))?.name);
@@ -60,7 +66,7 @@ pub async fn verify(mut place: StoragePath, key: Option<&Key>, context: &Context
         Ok(())
     };
     Box::pin(fetching).await.map_err(|error| failed(&error))?;
-    contents::verify(&place.location.to_string(), copy, key, context).await
+    Ok((place.location.to_string(), copy))
 }
 
 pub(super) fn failed(error: &StorageError) -> Failure {

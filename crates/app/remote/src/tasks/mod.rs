@@ -84,6 +84,7 @@ impl Client {
 fn is_away(error: &TransportError) -> bool {
     match error {
         TransportError::NoController { .. } | TransportError::Closed { .. } | TransportError::Timeout { .. } => true,
+        TransportError::Tunnel { is_temporary, .. } => *is_temporary,
         TransportError::Refused { status, .. } => *status == 503,
         _ => false,
     }

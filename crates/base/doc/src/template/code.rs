@@ -54,6 +54,27 @@ pub fn tokens(code: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Turns each slice into an index with the same variables: `a[b:]` becomes `a[b~0]`.
+pub(super) fn without_slices(code: &str) -> String {
+    let (mut text, mut brackets, mut last) = (String::new(), Vec::new(), "");
+    for token in tokens(code) {
+        let is_in_slice = brackets.last() == Some(&"[");
+        if is_in_slice && matches!((last, token), ("[" | ":", ":") | (":", "]")) {
+            text.push('0');
+        }
+        text.push_str(if is_in_slice && token == ":" { "~" } else { token });
+        match token {
+            "[" | "(" | "{" => brackets.push(token),
+            "]" | ")" | "}" => drop(brackets.pop()),
+            _ => {}
+        }
+        if !token.trim().is_empty() {
+            last = token;
+        }
+    }
+    text
+}
+
 fn text_length(text: &str, quote: char) -> usize {
     let mut escaped = false;
     for (at, c) in text.char_indices().skip(1) {

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use minijinja::Environment;
 
-use super::code::{is_name, tokens};
+use super::code::{is_name, tokens, without_slices};
 use super::tags::{Kind, source, tags};
 use crate::suggest;
 
@@ -43,10 +43,17 @@ pub(super) enum VariableText {
     Invalid,
 }
 
+/// The text whose variables are listed. `minijinja` overlooks those that are sliced.
+fn analysed(text: &str) -> String {
+    let sliced =
+        tags(text).into_iter().map(|tag| tag.code(text)).filter(|code| code.contains('[') && code.contains(':'));
+    sliced.fold(source(text).text, |whole, code| whole.replace(code, &without_slices(code)))
+}
+
 impl Names {
     pub(super) fn in_variable(&self, text: &str, environment: &Environment<'_>) -> VariableText {
         let parsed =
-            environment.template_from_named_str("text", &source(text).text).map(|it| it.undeclared_variables(false));
+            environment.template_from_named_str("text", &analysed(text)).map(|it| it.undeclared_variables(false));
         let is_named = tags(text).iter().any(|tag| tag.kind != Kind::Comment && self.is_named(tag.code(text)));
         let Ok(used) = parsed else { return if is_named { VariableText::Invalid } else { VariableText::Theirs } };
 
@@ -68,7 +75,7 @@ impl Names {
             return Owner::Theirs;
         }
         let Ok(template) =
-            environment.template_from_named_str("text", &source(text).text).map(|t| t.undeclared_variables(true))
+            environment.template_from_named_str("text", &analysed(text)).map(|t| t.undeclared_variables(true))
         else {
             // If it contains one of our names, the syntax error must be reported.
             let is_ours = tags.iter().any(|tag| self.is_named(tag.code(text)));

@@ -10,7 +10,7 @@ use muster_types::shell::quote;
 use tokio::process::Command;
 
 use crate::connection::Purpose;
-use crate::{Client, Problem, Session, SshError, Target};
+use crate::{Client, Problem, Resolved, Session, SshError, Target};
 
 /// If this variable is set, `ssh` has started the program to get a password, and it must print the value.
 pub const PASSWORD_VARIABLE: &str = "MUSTER_ASKPASS_ANSWER";
@@ -58,24 +58,43 @@ impl Session {
     }
 
     pub async fn usable_keys(&self) -> Vec<PublicKey> {
+        self.resolved().usable_keys(self.target()).await
+    }
+
+    /// Appends a line to the account's `authorized_keys`, unless it is there.
+    pub async fn authorize(&self, line: &str) -> Result<(), SshError> {
+        self.run(&format!("key={}\n{ADD}", quote(line))).await?.text().map(drop)
+    }
+}
+
+impl Resolved {
+    /// The keys that `ssh` can offer to this host without a question.
+    pub async fn usable_keys(&self, target: &Target) -> Vec<PublicKey> {
         let mut keys = Vec::new();
         let loaded = output(Command::new("ssh-add").arg("-L")).await;
         let key =
             |name: &str, text: &str| Some(PublicKey { name: name.to_owned(), line: text.lines().next()?.to_owned() });
-        for name in &self.resolved().identity_files {
-            let below_home = name.strip_prefix("~/").and_then(|rest| Some(std::env::home_dir()?.join(rest)));
-            let path = below_home.unwrap_or_else(|| PathBuf::from(name));
+        for name in &self.identity_files {
+            let path = expand_home(name);
+            if !path.exists() && !path.with_added_extension("pub").exists() {
+                continue;
+            }
             let mut text = fs_err::read_to_string(path.with_added_extension("pub")).unwrap_or_default();
             if !text.split_whitespace().nth(1).is_some_and(|key| loaded.contains(key)) {
                 text = output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(&path)).await;
             }
             keys.extend(key(name, &text));
         }
-        if self.target().key.is_none() {
+        if target.key.is_none() {
             keys.extend(loaded.lines().filter_map(|line| key("of ssh-agent", line)));
         }
         keys
     }
+}
+
+pub(crate) fn expand_home(name: &str) -> PathBuf {
+    let below_home = name.strip_prefix("~/").and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+    below_home.unwrap_or_else(|| PathBuf::from(name))
 }
 
 /// Empty if the program fails.
@@ -91,7 +110,7 @@ impl Client {
     /// Adds the key to the account's `authorized_keys`, and checks that a new log-in needs no password.
     pub async fn install_key(&self, target: &Target, key: &PublicKey) -> Result<(), SshError> {
         let session = self.connect(target).await?;
-        session.run(&format!("key={}\n{ADD}", quote(&key.line))).await?.text()?;
+        session.authorize(&key.line).await?;
         match self.open(self.settings().command(), target, Purpose::Commands, session.jump()).await {
             Err(error) if error.problem == Problem::Denied => {
                 Err(SshError::new(target, Problem::KeyIgnored, &key.name))

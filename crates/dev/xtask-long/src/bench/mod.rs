@@ -67,6 +67,8 @@ enum Name {
     Configure(hosts::configure::Args),
     /// `status` of 100 nodes, compared with version 0.4, and the processor time of idle agents
     Conditions(hosts::conditions::Args),
+    /// `status` and `up` through a controller that is 50 ms away, compared with `ssh HOST true`
+    Team(hosts::team::Args),
     /// The job of `configure` as a playbook, compared with Ansible with Mitogen over SSH
     Play(hosts::configure::Args),
     /// `plan`, an edit and `history` with 200 and 2,000 simulated nodes, and after 1,000 versions
@@ -116,6 +118,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
         Name::Play(play) => ("play", hosts::configure::play(play, &program)?),
         Name::Configure(job) => ("configure", hosts::configure::run(job, &program)?),
+        Name::Team(team) => ("team", hosts::team::run(team, &program)?),
         Name::Conditions(conditions) => ("conditions", hosts::conditions::run(conditions, &program)?),
         Name::Sizes(sizes) => ("sizes", nodes::sizes::run(sizes, &program)?),
         Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),

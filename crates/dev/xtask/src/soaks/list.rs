@@ -254,6 +254,14 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["failing_machines::"]).at_once(3)),
     },
     Soak {
+        name: "team",
+        what: "Two people with laptops of their own follow the guide for a small team on used hosts: they share a controller, get one \
+               mail for a dead host, one leaves, and the other recovers the controller after a reinstallation. Also kills moves in \
+               both directions, and reboots, updates and removes the controller's host.",
+        sources: &[PROGRAM, HOSTS, &["docs/guides/small-team.md"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["team::"]).at_once(3)),
+    },
+    Soak {
         name: "stock-linux",
         what: "Boots Debian 13 in QEMU, with only cgroup v2, swap and logind. In log-ins through `ssh`, an ordinary \
                user runs the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, \

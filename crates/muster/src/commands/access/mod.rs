@@ -161,7 +161,7 @@ async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatu
 async fn end(request: &PersonRequest, context: &CommandContext) -> Result<AccessReport, Failure> {
     let access = person::find(request, context).await?;
     access.refuse_unknown(request, context)?;
-    access.refuse_lockout().await?;
+    access.refuse_lockout(context).await?;
     print_items(&access.report.items, context);
     warn_of_unreached(&access.report, "", context);
     agree(&format!("End the access of {}?", request.person), context)?;

@@ -19,7 +19,7 @@ use muster_engine::NodeOperation;
 use muster_operations::nodes::{NodeChange, Selection};
 use muster_remote::upload::SentSecrets;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section, no_operation, reported};
+use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section, no_operation, reported};
 use crate::options::{ApplyArgs, OperationOptions};
 
 /// Operate on single nodes: drain, resume, stop, start, reboot, update, replace or remove them
@@ -117,7 +117,14 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-update"),
         ],
     ],
-    execution: |_| Execution { secrets: SentSecrets::All, ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution {
+        secrets: SentSecrets::All,
+        host_step: match args.verb {
+            Verb::Reboot { .. } | Verb::Update(_) => HostStep::AwaitRestart,
+            _ => HostStep::None,
+        },
+        ..Execution::new(Route::Change(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 

@@ -88,6 +88,32 @@ fn the_guide_s_volume_is_shared_grown_and_shrunk() {
 
 #[test]
 #[ignore = "soak volumes"]
+fn a_node_waits_for_its_volume_and_reports_a_wrong_clock() {
+    let file = "cluster: vms\nprovider: qemu\n\
+                groups: { store: { size: 512M, cloud_init: { packages: [lvm2, nfs-kernel-server] } } }";
+    let setup = with_file(file);
+    setup.muster("up").success();
+    setup.muster("volume create logs --node store-1 --size 400M --mount /srv/logs").success();
+    setup.sh("store-1", "umount /srv/logs");
+    setup.sandbox.write("cluster.yaml", &file.replace("size: 512M,", "size: 512M, files: { /etc/motd: edited },"));
+    let mut up = setup.sandbox.start(&["up", "--yes", "--jsonl"]);
+    assert!(up.wait_line(LONG, |line| line.contains("its volume logs is not mounted at /srv/logs")).is_some());
+    let phase = || setup.muster("status --json").any_json()["nodes"][0]["phase"].clone();
+    assert_ne!(phase(), "ready");
+    setup.sh("store-1", "mount /srv/logs");
+    up.wait_within(LONG).success();
+    assert_eq!(phase(), "ready");
+
+    setup.sh("store-1", "date --set '+5 minutes'");
+    let clock = setup.muster("explain host/clock@store-1 --json").success().json()["conditions"][0].clone();
+    assert_eq!(clock["state"], "warning", "{clock}");
+    assert!(clock["cause"].as_str().unwrap().contains("s ahead of"), "{clock}");
+    setup.muster("status").success();
+    setup.muster("down --yes").success();
+}
+
+#[test]
+#[ignore = "soak volumes"]
 fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_disk() {
     let file = "cluster: vms\nprovider: qemu\n\
                 groups: { store: { size: 512M, cloud_init: { packages: [lvm2, nfs-kernel-server] } } }";

@@ -17,6 +17,8 @@ END
 }
 describe 2y 'vector(1)'
 muster up
+muster copy alerts.yml monitor-1:/tmp/alerts.yml
+on monitor-1 'promtool test rules /tmp/alerts.yml'
 describe 2y 'vector(77)'
 muster up
 expect 'vector\(77\)' on monitor-1 'curl -s localhost:9090/api/v1/rules'

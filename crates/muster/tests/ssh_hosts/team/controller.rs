@@ -1,1 +1,9 @@
 //! Moves the state to a controller on a host, and works through SSH.
+
+mod guards;
+mod guide;
+mod moves;
+mod own_host;
+mod recovery;
+mod site;
+mod work;

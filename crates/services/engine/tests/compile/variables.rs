@@ -49,6 +49,15 @@ fn variables_use_others_and_secrets_whose_text_is_never_evaluated() {
 }
 
 #[test]
+fn a_variable_may_use_a_slice_of_another() {
+    let top = "vars: { host: node-17, number: '{{ vars.host[5:] }}', odd: '{{ vars.host[::2] }}' }";
+    assert_eq!(
+        content(&compiled(&cluster(top, "{{ vars.number }} {{ vars.odd }} {{ vars.host[:4] }}"))),
+        "17 nd-7 node"
+    );
+}
+
+#[test]
 fn a_cycle_of_variables_is_named() {
     let found = refused(&cluster("vars: { a: '{{ vars.b }}', b: ['{{ vars.a }}'] }", "text"));
     assert!(found[0].message.ends_with("a → b → a"), "{found:?}");

@@ -180,6 +180,7 @@ impl Case {
             hazard: self.hazard.as_ref(),
             unknown_hosts: &self.unknown_hosts,
             protected: &self.overwritten,
+            newer_owner: self.findings.newer_owner.clone(),
             ..self.findings
         };
         let facts = Facts {

@@ -8,6 +8,7 @@ use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
 use muster_app::units::age;
 use muster_pki::Authority;
+use muster_sql::Key;
 use muster_store::{ClusterRecord, Documents, StoreError};
 use muster_types::{ResourceKind, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,9 @@ pub struct BackupLog {
     /// The earlier files, if all of them have disappeared from the target.
     #[serde(default)]
     pub vanished: Vec<String>,
+    /// An empty text, encrypted with the key of the last one.
+    #[serde(default)]
+    pub key_check: Option<String>,
 }
 
 impl BackupLog {
@@ -55,6 +59,15 @@ impl BackupLog {
 
     pub fn remove(documents: &Documents) -> Result<(), StoreError> {
         documents.remove(DOCUMENT)
+    }
+
+    pub fn set_key(&mut self, key: &Key) {
+        self.key_check = Some(hex::encode(key.encrypt(DOCUMENT.as_bytes(), Vec::new())));
+    }
+
+    pub fn has_other_key(&self, key: &Key) -> bool {
+        let check = self.key_check.as_ref().and_then(|text| hex::decode(text).ok());
+        check.is_some_and(|check| key.decrypt(DOCUMENT.as_bytes(), &check).is_none())
     }
 
     /// The time until the next backup. A last one in the future counts as overdue: a clock has been set.

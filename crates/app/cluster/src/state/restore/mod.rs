@@ -63,6 +63,14 @@ struct Backup {
     folder: tempfile::TempDir,
 }
 
+/// Why a backup is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Recovery,
+    /// Nothing has changed since it was written.
+    Move,
+}
+
 /// Restores the clusters in `wanted` and the named CAs in `cas`, or everything if both are empty.
 pub async fn restore(
     file: &Path,
@@ -71,8 +79,26 @@ pub async fn restore(
     cas: &[String],
     context: &Context,
 ) -> Result<Restored, Failure> {
-    let store = context.store()?;
+    context.store()?;
     let backup = Backup::open(&file.to_string_lossy(), fs_err::File::open(file).map(Into::into), key, context)?;
+    Box::pin(copy_in(backup, wanted, cas, Purpose::Recovery, context)).await
+}
+
+/// The same for a state that moves here. Its clusters keep their expiry, and need no comparison with their nodes.
+pub(crate) async fn receive(file: &Path, wanted: &[ClusterName], context: &Context) -> Result<Restored, Failure> {
+    context.store()?;
+    let backup = Backup::open(&file.to_string_lossy(), fs_err::File::open(file).map(Into::into), None, context)?;
+    Box::pin(copy_in(backup, wanted, &[], Purpose::Move, context)).await
+}
+
+async fn copy_in(
+    backup: Backup,
+    wanted: &[ClusterName],
+    cas: &[String],
+    purpose: Purpose,
+    context: &Context,
+) -> Result<Restored, Failure> {
+    let store = context.store()?;
     if wanted.is_empty() && !cas.is_empty() {
         super::format::convert(&context.paths)?;
         return Ok(Restored {
@@ -88,10 +114,12 @@ pub async fn restore(
     context
         .reporter
         .detail(&format!("This restores, and takes over the running nodes:\n{}", contents.lines().join("\n")));
-    Box::pin(backup.confirm_takeover(&clusters, context)).await?;
+    if purpose == Purpose::Recovery {
+        Box::pin(backup.confirm_takeover(&clusters, context)).await?;
+    }
 
     super::format::convert(&context.paths)?;
-    let queue = backup.restore_queue(wanted, context)?;
+    let queue = backup.restore_queue(wanted, purpose, context)?;
     let mut authorities =
         if is_whole || !cas.is_empty() { backup.restore_cas(cas, true, context)? } else { Vec::new() };
     if !is_whole && cas.is_empty() && !contents.authorities.is_empty() {
@@ -111,7 +139,7 @@ pub async fn restore(
         }
     }
     for record in &clusters {
-        backup.restore_cluster(record, store.as_ref(), context).await?;
+        backup.restore_cluster(record, purpose, store.as_ref(), context).await?;
     }
     let unmark = |record: &ClusterRecord| Write::Remove { name: context.documents_of(&record.name).full_name(MARK) };
     context.documents().commit(clusters.iter().map(unmark).collect())?;
@@ -211,7 +239,7 @@ impl Backup {
         Ok(restored)
     }
 
-    fn restore_queue(&self, wanted: &[ClusterName], context: &Context) -> Result<Queue, Failure> {
+    fn restore_queue(&self, wanted: &[ClusterName], purpose: Purpose, context: &Context) -> Result<Queue, Failure> {
         let extracted = self.path.with_file_name(QUEUE_FILE);
         if !muster_store_sql::extract_queue(&self.path, &extracted)? {
             return Ok(Queue::Absent);
@@ -219,7 +247,8 @@ impl Backup {
         if let Some(server) = context.shared()? {
             return if wanted.is_empty() { upload_queue(&extracted, &server) } else { Ok(Queue::Skipped) };
         }
-        let lock = ControllerDir::of(&context.paths).lock();
+        // A move has excluded controllers already.
+        let lock = (purpose == Purpose::Recovery).then(|| ControllerDir::of(&context.paths).lock()).transpose();
         if !wanted.is_empty() || file_has_tasks(&queue_file(context))? {
             return Ok(Queue::Skipped);
         }
@@ -245,6 +274,7 @@ impl Backup {
     async fn restore_cluster(
         &self,
         record: &ClusterRecord,
+        purpose: Purpose,
         store: &dyn Store,
         context: &Context,
     ) -> Result<(), Failure> {
@@ -258,8 +288,10 @@ impl Backup {
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
         context.documents().commit(writes)?;
-        // Until the nodes have been compared with it.
-        outdated::set(&context.pki(name), Some(Outdated::Possibly))?;
+        if purpose == Purpose::Recovery {
+            // Until the nodes have been compared with it.
+            outdated::set(&context.pki(name), Some(Outdated::Possibly))?;
+        }
         if !is_known(record, store).await? {
             store.remove_cluster(name, under).await?;
             for node in self.store.nodes(name).await? {
@@ -272,7 +304,8 @@ impl Backup {
                 store.append_events(name, &self.store.events(name, EVENTS_MAX).await?).await?;
             }
             // Clears the expiry, which may have passed meanwhile: a restored cluster must not be removed immediately.
-            store.put_cluster(&ClusterRecord { revision: 0, term: None, ..record.clone() }, under).await?;
+            let term = record.term.filter(|_| purpose == Purpose::Move);
+            store.put_cluster(&ClusterRecord { revision: 0, term, ..record.clone() }, under).await?;
         }
         Ok(store.release(&lease).await?)
     }

@@ -4,7 +4,7 @@
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use muster_api::{Condition, EventBody, HealthState};
 use muster_cluster::health::record;
@@ -43,8 +43,8 @@ struct Incident {
     cause: Condition,
     /// Whether the cause is a node that does not answer, or a cluster that cannot be observed.
     is_down: bool,
-    /// The resources whose problems count as part of it.
-    effects: BTreeSet<String>,
+    /// The resources whose problems count as part of it, each with the time since which it has had none.
+    effects: BTreeMap<String, Option<Timestamp>>,
     /// Since when the cause needs no attention.
     ended_at: Option<Timestamp>,
     /// A warning that remained after a failure. Its end is not reported.
@@ -60,6 +60,11 @@ impl Incidents {
                 None if seen.may_hide(&incident.cause) => {}
                 _ => incident.ended_at = incident.ended_at.or(Some(seen.at)),
             }
+            incident.effects.retain(|resource, ended_at| {
+                let lasts = seen.problems().any(|problem| problem.resource() == *resource);
+                *ended_at = ended_at.or(Some(seen.at)).filter(|_| !lasts);
+                ended_at.is_none_or(|end| seen.at.duration_since(end).abs() < FOLLOW)
+            });
         }
         let mut changes = self.begin(seen);
         changes.extend(self.end(seen));
@@ -103,7 +108,7 @@ impl Incidents {
     fn add_effect(&mut self, problem: &Condition, seen: Seen<'_>) -> bool {
         let mut is_explained = false;
         for incident in self.0.iter_mut().filter(|incident| incident.explains(problem, seen)) {
-            incident.effects.insert(problem.resource());
+            incident.effects.insert(problem.resource(), None);
             is_explained = true;
         }
         is_explained
@@ -117,7 +122,7 @@ impl Incidents {
                 let now = seen.find(&cause).cloned().unwrap_or_else(|| record::ended(&cause));
                 ended.push(change(now, cause.state));
             }
-            for problem in seen.problems().filter(|problem| effects.contains(&problem.resource())) {
+            for problem in seen.problems().filter(|problem| effects.contains_key(&problem.resource())) {
                 if !self.0.iter().any(|other| other.includes(problem)) {
                     remaining.push(change(problem.clone(), problem.state));
                     self.0.push(Incident { is_quiet: !problem.is_outage(), ..Incident::new(problem) });
@@ -142,11 +147,11 @@ impl Incidents {
 
 impl Incident {
     fn new(cause: &Condition) -> Self {
-        Self { cause: cause.clone(), is_down: false, effects: BTreeSet::new(), ended_at: None, is_quiet: false }
+        Self { cause: cause.clone(), is_down: false, effects: BTreeMap::new(), ended_at: None, is_quiet: false }
     }
 
     fn includes(&self, problem: &Condition) -> bool {
-        self.cause.key() == problem.key() || self.effects.contains(&problem.resource())
+        self.cause.key() == problem.key() || self.effects.contains_key(&problem.resource())
     }
 
     fn explains(&self, problem: &Condition, seen: Seen<'_>) -> bool {

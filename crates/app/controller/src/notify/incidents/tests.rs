@@ -87,6 +87,15 @@ fn other_failures_are_reported_while_a_host_is_dead() {
 }
 
 #[test]
+fn an_effect_that_has_ended_hides_no_later_failure() {
+    let mut timeline = Timeline::default();
+    assert_eq!(timeline.set("node/a-1=down").messages(2), ["node/a-1=failed"]);
+    assert_eq!(timeline.set("node/b-1=failed").messages(2), NONE);
+    assert_eq!(timeline.set("node/b-1=healthy").messages(LONG), NONE);
+    assert_eq!(timeline.set("node/b-1=failed").messages(2), ["node/b-1=failed"]);
+}
+
+#[test]
 fn an_effect_that_outlasts_its_cause_is_a_failure_of_its_own() {
     let mut timeline = Timeline::default();
     assert_eq!(timeline.set("node/a-1=down").messages(2), ["node/a-1=failed"]);

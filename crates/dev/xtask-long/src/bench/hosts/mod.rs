@@ -2,6 +2,7 @@
 
 pub(super) mod conditions;
 pub(super) mod configure;
+pub(super) mod team;
 
 use std::fmt::Write as _;
 use std::path::Path;

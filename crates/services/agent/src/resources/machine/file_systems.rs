@@ -128,13 +128,16 @@ fn percent(used: u64, free: u64) -> u64 {
     used.saturating_mul(100).checked_div(used.saturating_add(free)).unwrap_or(0)
 }
 
+/// XFS, overlays and some versions of ext4 do not show in their options that they have stopped.
+pub(crate) fn has_stopped(path: &str) -> bool {
+    rustix::fs::getxattr(path, "user.muster", &mut [0_u8; 0][..]) == Err(Errno::IO)
+}
+
 /// The kernel answers these calls from memory, so a sleeping disk stays asleep. `written` is a file that must be writable.
 fn measure(path: &str, written: Option<&Path>) -> Measurement {
-    // XFS, overlays and some versions of ext4 do not show in their options that they have stopped.
-    let is_stopped = rustix::fs::getxattr(path, "user.muster", &mut [0_u8; 0][..]) == Err(Errno::IO);
     let flags = rustix::fs::OFlags::WRONLY | rustix::fs::OFlags::CLOEXEC;
     let refusal = written.and_then(|file| rustix::fs::open(file, flags, rustix::fs::Mode::empty()).err());
-    if is_stopped || matches!(refusal, Some(Errno::ROFS | Errno::IO)) {
+    if has_stopped(path) || matches!(refusal, Some(Errno::ROFS | Errno::IO)) {
         return Err(FileSystemProblem::Aborted);
     }
     match rustix::fs::statvfs(path) {

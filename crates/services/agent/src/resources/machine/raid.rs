@@ -52,4 +52,18 @@ mod tests {
         assert_eq!(faults(include_str!("samples/mdstat")), expected);
         assert_eq!(faults("Personalities : \nunused devices: <none>\n"), []);
     }
+
+    /// Recorded from Linux 6.1 with loop devices, after `mdadm --fail`, `--add` and `--incremental`.
+    #[test]
+    fn a_real_kernel_is_understood() {
+        let expected = [
+            ("/dev/md4", "is inactive"),
+            ("/dev/md3", "is complete, but has failed disks: loop9"),
+            ("/dev/md2", "is degraded, with 2 of 3 disks; 27.2% is rebuilt"),
+            ("/dev/md1", "is degraded, with 1 of 2 disks; failed: loop3"),
+        ];
+        let expected =
+            expected.map(|(device, state)| MachineFault::Raid { device: device.into(), state: state.into() });
+        assert_eq!(faults(include_str!("samples/recorded-mdstat")), expected);
+    }
 }

@@ -158,4 +158,15 @@ mod tests {
         );
         assert!(findings(include_str!("samples/smart-sound.json")).is_empty());
     }
+
+    /// Recorded from smartctl 7.3 with the disks of QEMU, one of which has `smart_critical_warning=4`.
+    #[test]
+    fn a_real_smartctl_is_understood() {
+        assert!(findings(include_str!("samples/recorded-smart-ata.json")).is_empty());
+        assert!(findings(include_str!("samples/recorded-smart-nvme.json")).is_empty());
+        assert_eq!(
+            findings(include_str!("samples/recorded-smart-nvme-degraded.json")),
+            ["it predicts its own failure"]
+        );
+    }
 }

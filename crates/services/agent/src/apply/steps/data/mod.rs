@@ -1,7 +1,8 @@
 //! Observes the lasting data of the node, and keeps software from starting without it.
 //!
-//! Only child processes touch the disks of data, and a thread of its own waits for them.
+//! Only child processes read the disks of data, and a thread of its own waits for them.
 
+mod appearance;
 mod gate;
 mod guards;
 mod ids;

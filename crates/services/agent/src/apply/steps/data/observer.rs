@@ -10,6 +10,7 @@ use muster_stdx::write_atomic;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::appearance::Appearance;
 use super::guards::{Guards, WAITING, units_of};
 use super::place::{Finding, Place};
 use super::record::Record;
@@ -37,6 +38,8 @@ struct State {
     record: Arc<Record>,
     /// `None` before the first check.
     problems: Option<Vec<DataProblem>>,
+    /// How the places looked before a check that has found all of them, and the record of that time.
+    when_present: Option<(Appearance, Arc<Record>)>,
     busy_since: Option<Instant>,
 }
 
@@ -115,6 +118,23 @@ impl DataObserver {
         }
         self.state.lock().problems = Some(problems.clone());
         problems
+    }
+
+    /// The same without mounting, unless all data was present and nothing has changed since. Blocks.
+    pub(super) fn check_if_changed(&self) {
+        let record = self.record();
+        let now = Appearance::of(&record.places());
+        let (problems, earlier) = {
+            let state = self.state.lock();
+            (state.problems.as_ref().map(Vec::len), state.when_present.clone())
+        };
+        let is_same = |(then, its_record): (Appearance, Arc<Record>)| {
+            Arc::ptr_eq(&its_record, &record) && now.as_ref().is_some_and(|now| then.is_still(now))
+        };
+        if problems != Some(0) || !earlier.is_some_and(is_same) {
+            let is_present = self.check(|_| false).is_empty();
+            self.state.lock().when_present = now.filter(|_| is_present).map(|now| (now, record));
+        }
     }
 
     pub(super) fn is_hung(&self) -> bool {

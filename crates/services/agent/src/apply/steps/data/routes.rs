@@ -40,7 +40,14 @@ impl StatusPart for DataStatus {
     async fn fill(&self, status: &mut StatusReply, drift: bool) {
         let Self(observer) = self;
         if !observer.record().declared.is_empty() && !observer.is_hung() {
-            observer.on_disks(STATUS_WAIT, |observer| observer.check(|_| false)).await;
+            let check = move |observer: &DataObserver| {
+                if drift {
+                    observer.check(|_| false);
+                } else {
+                    observer.check_if_changed();
+                }
+            };
+            observer.on_disks(STATUS_WAIT, check).await;
         }
         let mut report = observer.report();
         let record = observer.record();

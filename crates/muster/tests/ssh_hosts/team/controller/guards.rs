@@ -1,0 +1,90 @@
+//! What the controller's own SSH access must neither lose nor give away.
+
+use muster_testkit::wait_for;
+
+use super::site::{CONTROLLER_KEYS, Site};
+use crate::lab::{PATIENCE, assert_says};
+
+#[test]
+#[ignore = "soak team"]
+fn a_firewall_that_shuts_out_the_laptop_is_reverted() {
+    let site = Site::new(1);
+    let ann = site.person("ann");
+    let describe = |networks: &str| {
+        let admins = format!("admins: [{{ name: eva, ssh_authorized_keys: ['{}'] }}]", ann.public_key());
+        ann.describe(&format!("hosts: [n1], recipe: baseline, vars: {{ {admins}, admin_from: [{networks}] }}"));
+    };
+    describe("");
+    ann.types("muster up; muster state move ssh://n1").success();
+    describe("10.91.0.0/24");
+    ann.types("muster up").success();
+
+    describe("192.0.2.0/24");
+    assert_says(&ann.types("muster up"), &["your computer cannot log in"]);
+    wait_for("the revert", 2 * PATIENCE, || (ann.ssh("n1", "true").code == 0).then_some(()));
+    assert!(!site.hosts.run("a1", "nft list ruleset").contains("192.0.2.0"));
+}
+
+#[test]
+#[ignore = "soak team"]
+fn a_lost_key_returns_and_a_stored_password_goes_to_its_owners_account() {
+    let site = Site::new(2);
+    let (ann, bob) = (site.person("ann"), site.person("bob"));
+    let describe = |text: &str| {
+        for person in [&ann, &bob] {
+            let top = "cluster: lab\nedition: 2027\nssh: { sudo_password: sudo }\nsecrets: { sudo: file:password }";
+            let groups = format!("{{ node: {{ hosts: [n1, n2], files: {{ /etc/motd: {text} }} }} }}");
+            person.laptop.write("cluster.yaml", &format!("{top}\ngroups: {groups}\n"));
+            person.laptop.write("password", &person.password());
+        }
+    };
+    describe("one");
+    ann.types("muster up; muster state move ssh://n1; muster up").success();
+
+    site.hosts.run("a2", "sed -i /muster-controller@/d ~ann/.ssh/authorized_keys");
+    describe("two");
+    ann.runs("muster up --yes; muster up --yes").success();
+    assert_eq!(site.hosts.run("a2", CONTROLLER_KEYS), "1\n");
+
+    bob.types("muster context add lab --server ssh://n1").success();
+    assert_says(&bob.runs("muster access end ann --yes").exits(64), &["first run `muster up`"]);
+    bob.types("muster up").success();
+    site.hosts.run("a2", "systemctl stop muster-agent");
+    let is_healed = || site.hosts.run("a2", "systemctl is-active muster-agent; true") == "active\n";
+    wait_for("the healing of the agent", PATIENCE, || is_healed().then_some(()));
+}
+
+#[test]
+#[ignore = "soak team"]
+fn backups_and_their_host_stay_with_those_who_may_have_them() {
+    let site = Site::new(2);
+    let (ann, bob, eve) = (site.person("ann"), site.person("bob"), site.without_account("eve"));
+    site.admit(&eve, "a1", "users");
+    site.hosts.run("a2", "useradd -m vault; echo 'vault ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/vault");
+    for person in [&ann, &bob] {
+        site.authorize(person, "a2", "vault");
+        person.describe("hosts: [n1]");
+    }
+    let place = "sftp://vault@n2/home/vault/muster";
+    let schedule = format!("muster state move ssh://n1 --backup-to {place}");
+    ann.types(&format!("muster up; {schedule} --operator annie; muster operator add eve --account eve")).success();
+
+    eve.describe("hosts: [n1, vault@n2]");
+    let adding = eve.runs("muster context add lab --server ssh://n1 && muster up --yes");
+    assert_says(&adding, &["only for backups or jumps"]);
+    site.hosts.run("a2", "! test -e /var/lib/muster-host/claim.json");
+
+    bob.types("muster context add lab --server ssh://n1; muster up").success();
+    assert_says(&bob.types(&format!("{schedule} --backup-every 2h")).success(), &["the key that they have had"]);
+    let verify = |key: &str| format!("muster --context local state verify {place} --key-file {key}");
+    let first_key = "~/.config/muster/lab-backup.key";
+    ann.runs(&verify(first_key)).success();
+
+    assert_says(&bob.runs("muster access show annie").success(), &["`muster access end ann` ends it"]);
+    assert_says(&bob.types("muster access end ann").success(), &["the key of the scheduled backups", "vault@n2"]);
+    assert_says(&bob.runs("muster access rotate --yes").exits(64), &["annie has left", "--key-file NEW_FILE"]);
+    bob.types(&format!("{schedule} --key-file ~/new.key")).success();
+    bob.runs(&verify("~/new.key")).success();
+    assert_says(&ann.runs(&verify(first_key)), &["another key"]);
+    bob.runs("muster access rotate --yes").success();
+}
