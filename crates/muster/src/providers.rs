@@ -51,6 +51,7 @@ fn built_in(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
         config: own.config,
         config_for_password: own.config_for_password,
         refusals: own.refusals,
+        is_unattended: own.is_unattended,
         server: own.server,
         personal_keys: own.personal_keys,
         witness: own.witness,

@@ -276,6 +276,20 @@ impl Context {
         self.providers(&record.name, recorded(record), &secrets).await
     }
 
+    /// Whether the caller has sent one of the credentials that are stored for the providers of a cluster.
+    pub(crate) fn has_sent_credentials(&self, record: &ClusterRecord) -> Result<bool, Failure> {
+        let (stored, sent) =
+            (Secrets::read(&self.pki(&record.name))?, crate::file::secrets::sent_for(&record.name, self)?);
+        let mut names = Vec::new();
+        for WantedProvider { name, settings } in recorded(record) {
+            names.extend(self.factory(&name)?.credentials(settings.as_ref()));
+        }
+        let is_sent = |name: &String| {
+            sent.get(name).zip(stored.get(name)).is_some_and(|(sent, kept)| sent.as_ref() == Ok(kept.expose()))
+        };
+        Ok(names.iter().any(is_sent))
+    }
+
     /// Opens these providers, of which there is at least one; the cluster's first one comes first.
     pub(crate) async fn providers(
         &self,

@@ -31,8 +31,10 @@ pub struct ControllerLogin {
     pub config: PathBuf,
     /// Replaces `config` if the cluster has a password for `sudo`.
     pub config_for_password: Option<PathBuf>,
-    /// The folder in which hosts that refuse the key are noted.
+    /// The folder in which refusals of the key and of passwords are noted.
     pub refusals: PathBuf,
+    /// No person has sent the command.
+    pub is_unattended: bool,
     /// The controller's address, as `muster context add` takes it.
     pub server: String,
     /// The public keys of the person who has sent the command.

@@ -2,17 +2,24 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_provider::PasswordKind;
 use muster_ssh::{Client, Problem, Session, SshError, Target};
 use muster_types::Redacted;
 use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
 
 use crate::absence::Absences;
+use crate::factory::ControllerLogin;
+
+/// Longer than the 15 minutes in which `pam_faillock` counts failures.
+const PASSWORD_PAUSE: Duration = Duration::from_hours(1);
 
 pub(crate) struct Logins {
     pub(crate) client: Client,
     absences: Arc<Absences>,
+    controller: Option<ControllerLogin>,
     /// For `sudo`.
     password: Mutex<Option<Redacted<String>>>,
     /// The lock of a host allows one attempt at a time, so that a wrong password is sent only once.
@@ -32,8 +39,13 @@ enum Login {
 }
 
 impl Logins {
-    pub(crate) fn new(client: Client, absences: Arc<Absences>, password: Option<Redacted<String>>) -> Self {
-        Self { client, absences, password: Mutex::new(password), known: Mutex::default() }
+    pub(crate) fn new(
+        client: Client,
+        absences: Arc<Absences>,
+        password: Option<Redacted<String>>,
+        controller: Option<ControllerLogin>,
+    ) -> Self {
+        Self { client, absences, controller, password: Mutex::new(password), known: Mutex::default() }
     }
 
     pub(crate) fn has_password(&self, kind: PasswordKind) -> bool {
@@ -68,13 +80,36 @@ impl Logins {
         }
         // `sudo` usually asks for the account's own password.
         let password = self.password.lock().clone().or_else(|| self.client.password());
-        let root = Box::pin(own.as_root(password.as_ref())).await;
+        let root = Box::pin(self.become_root(&own, password.as_ref())).await;
         let login = match &root {
             Ok(session) => Login::Root(session.clone()),
             Err(error) if error.problem == Problem::SudoPasswordWrong => Login::WrongPassword { _session: own },
             Err(_) => Login::Plain { _session: own },
         };
         *known = Some(login);
+        root
+    }
+
+    /// A controller opens this provider anew for each pass, so it notes a refused password in a file.
+    async fn become_root(&self, own: &Session, password: Option<&Redacted<String>>) -> Result<Session, SshError> {
+        let Some((controller, text)) = self.controller.as_ref().zip(password) else {
+            return own.as_root(password).await;
+        };
+        let attempt = format!("{}\n{}\n{}", own.resolved().user, own.target(), text.expose());
+        let note = controller.refusals.join(format!("sudo={}", hex::encode(&Sha256::digest(attempt)[..4])));
+        let age = fs_err::metadata(&note).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
+        if controller.is_unattended && age.is_some_and(|age| age < PASSWORD_PAUSE) {
+            return Err(SshError::new(own.target(), Problem::SudoPasswordWrong, ""));
+        }
+
+        let root = own.as_root(password).await;
+        // The answer of `sudo` is the result to report.
+        match &root {
+            Err(error) if error.problem == Problem::SudoPasswordWrong => {
+                muster_stdx::create_private_dir(&controller.refusals).and_then(|()| fs_err::write(note, "\n")).ok()
+            }
+            _ => fs_err::remove_file(note).ok(),
+        };
         root
     }
 

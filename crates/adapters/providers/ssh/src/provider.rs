@@ -109,7 +109,12 @@ impl SshProvider {
         let witness = owner.controller.as_ref().and_then(|controller| controller.witness.clone());
         let dialer = Arc::new(HostDialer::new(client.clone(), records.clone(), witness));
         Self {
-            logins: Arc::new(Logins::new(client, Arc::clone(&dialer.absences), owner.password.clone())),
+            logins: Arc::new(Logins::new(
+                client,
+                Arc::clone(&dialer.absences),
+                owner.password.clone(),
+                owner.controller.clone(),
+            )),
             early_logins: parking_lot::Mutex::default(),
             records,
             owner,

@@ -34,6 +34,8 @@ pub struct OwnLogin {
     /// Unless the caller has sent secrets: the settings with the accounts to which a stored password for `sudo` belongs.
     pub config_for_password: Option<PathBuf>,
     pub refusals: PathBuf,
+    /// No operator has sent the command.
+    pub is_unattended: bool,
     pub server: String,
     /// The public keys of the caller.
     pub personal_keys: Vec<String>,
@@ -67,6 +69,7 @@ pub fn login(paths: &Paths) -> Option<OwnLogin> {
         config: of_caller.filter(|file| file.exists()).unwrap_or_else(|| folder.join(CONFIG)),
         config_for_password: sent(secrets::SENT).is_none().then(|| folder.join(CONFIG)),
         refusals: folder.join(REFUSALS),
+        is_unattended: caller.is_none(),
         server: fs_err::read_to_string(folder.join(SERVER)).unwrap_or_default(),
         personal_keys: sent(SENT_KEYS).unwrap_or_default().lines().map(str::to_owned).collect(),
         witness: sent(SENT_WITNESS),

@@ -47,11 +47,15 @@ pub fn for_any_cluster(values: &BTreeMap<String, Redacted<String>>) -> Vec<u8> {
 }
 
 fn sent(compiled: &Compiled, context: &Context) -> Result<Found, Failure> {
+    sent_for(&compiled.spec.name.value, context)
+}
+
+pub(crate) fn sent_for(cluster: &muster_types::ClusterName, context: &Context) -> Result<Found, Failure> {
     let (Some(reach), Some(_)) = (&context.reach, &context.caller) else { return Ok(Found::new()) };
     match fs_err::read(reach.root.join(SENT)) {
         Ok(text) => {
             let mut all: BTreeMap<String, Found> = serde_json::from_slice(&text).map_err(anyhow::Error::from)?;
-            let mut found = all.remove(compiled.spec.name.value.as_str()).unwrap_or_default();
+            let mut found = all.remove(cluster.as_str()).unwrap_or_default();
             found.extend(all.remove(ANY_CLUSTER).unwrap_or_default());
             Ok(found)
         }

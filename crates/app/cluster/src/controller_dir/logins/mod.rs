@@ -45,8 +45,8 @@ struct Login {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Holding {
-    /// Of the cluster's current version. A stored password for `sudo` is that person's.
-    author: Option<String>,
+    /// The operator who has sent the cluster's stored password for `sudo`.
+    password_owner: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -97,9 +97,9 @@ impl User<'_> {
         let unnamed = || login.accounts.iter().filter(|account| !account.is_named);
         let is_present = |account: &&Account| self.present.contains(&account.operator);
         let of = |operator: Option<&str>| unnamed().rfind(|account| Some(account.operator.as_str()) == operator);
-        let author = login.holding.as_ref().and_then(|holding| holding.author.as_deref());
+        let password_owner = login.holding.as_ref().and_then(|holding| holding.password_owner.as_deref());
         of(self.operator)
-            .or_else(|| of(author).filter(is_present))
+            .or_else(|| of(password_owner).filter(is_present))
             .or_else(|| unnamed().find(is_present))
             .or_else(|| login.accounts.iter().find(is_present))
             .or_else(|| login.accounts.first())

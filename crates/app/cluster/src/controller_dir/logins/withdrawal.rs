@@ -11,7 +11,6 @@ use muster_types::shell::quote;
 use super::{Holding, Login, Logins, key_line, place, settings};
 use crate::context::Context;
 use crate::controller_dir::installation::Installation;
-use crate::state::versions::History;
 
 /// Defines `remove_lines OPTIONS TEXT`, which takes the lines that `grep` finds out of the account's `authorized_keys`.
 pub const REMOVE_LINES: &str = r#"remove_lines() {
@@ -31,7 +30,8 @@ pub async fn withdraw_unused(context: &Context) -> Result<(), Failure> {
     let Some(installation) = Installation::here(context)? else { return Ok(()) };
     // An operator may have left.
     settings::write(context)?;
-    let (logins, held) = (Logins::read(context)?, held_hosts(context).await?);
+    let logins = Logins::read(context)?;
+    let held = held_hosts(&logins, context).await?;
     let is_awaited = |login: &Login| {
         let is_ours = login.accounts.iter().any(|account| Some(&account.operator) == context.caller.as_ref());
         !login.was_used && !is_ours && Timestamp::now() < login.added_at + PATIENCE
@@ -73,16 +73,19 @@ pub async fn withdraw_all(context: &Context) -> Result<(), Failure> {
     withdraw(&Logins::read(context)?, &BTreeSet::new(), &installation, context).await
 }
 
-async fn held_hosts(context: &Context) -> Result<BTreeMap<String, Holding>, Failure> {
+async fn held_hosts(known: &Logins, context: &Context) -> Result<BTreeMap<String, Holding>, Failure> {
     let mut held = BTreeMap::new();
     for record in context.store()?.clusters().await? {
-        let index = History::read(&record, context)?.index;
-        let holding = Holding { author: index.get(index.current).and_then(|version| version.author.clone()) };
+        let sender = if context.has_sent_credentials(&record)? { context.caller.clone() } else { None };
         let providers = context.providers_of(&record).await?;
         let logins = providers.existing_hosts().map(ExistingHosts::recorded_logins).transpose()?;
         let recorded = logins.iter().flatten().map(|login| place(&login.host, login.port));
         // The file also has those that could not be added yet.
-        held.extend(recorded.chain(record.reading.hosts.into_values()).map(|place| (place, holding.clone())));
+        for place in recorded.chain(record.reading.hosts.into_values()) {
+            let earlier = || known.find(&place)?.holding.clone()?.password_owner;
+            let password_owner = sender.clone().or_else(earlier);
+            held.insert(place, Holding { password_owner });
+        }
     }
     Ok(held)
 }

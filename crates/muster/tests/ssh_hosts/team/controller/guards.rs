@@ -1,5 +1,7 @@
 //! What the controller's own SSH access must neither lose nor give away.
 
+use std::time::Duration;
+
 use muster_testkit::wait_for;
 
 use super::site::{CONTROLLER_KEYS, Site};
@@ -12,7 +14,7 @@ fn a_firewall_that_shuts_out_the_laptop_is_reverted() {
     let ann = site.person("ann");
     let describe = |networks: &str| {
         let admins = format!("admins: [{{ name: eva, ssh_authorized_keys: ['{}'] }}]", ann.public_key());
-        ann.describe(&format!("hosts: [n1], recipe: baseline, vars: {{ {admins}, admin_from: [{networks}] }}"));
+        ann.describe(&format!("hosts: [n1], recipe: baseline, vars: {{ {admins}, time: false, security_updates: false, admin_from: [{networks}] }}"));
     };
     describe("");
     ann.types("muster up; muster state move ssh://n1").success();
@@ -52,6 +54,15 @@ fn a_lost_key_returns_and_a_stored_password_goes_to_its_owners_account() {
     site.hosts.run("a2", "systemctl stop muster-agent");
     let is_healed = || site.hosts.run("a2", "systemctl is-active muster-agent; true") == "active\n";
     wait_for("the healing of the agent", PATIENCE, || is_healed().then_some(()));
+
+    site.hosts.run("a2", "echo bob:changed | chpasswd; systemctl stop muster-agent");
+    let failures =
+        || site.hosts.run("a2", "journalctl -q -t sudo | grep -c 'sudo:auth.*authentication failure.*bob'; true");
+    wait_for("a refusal", PATIENCE, || (failures() != "0\n").then_some(()));
+    std::thread::sleep(Duration::from_secs(20));
+    let first = failures();
+    std::thread::sleep(Duration::from_secs(45));
+    assert_eq!(failures(), first);
 }
 
 #[test]
