@@ -12,11 +12,15 @@ use crate::lab::{PATIENCE, assert_says};
 fn a_firewall_that_shuts_out_the_laptop_is_reverted() {
     let site = Site::new(1);
     let ann = site.person("ann");
-    let describe = |networks: &str| {
-        let admins = format!("admins: [{{ name: eva, ssh_authorized_keys: ['{}'] }}]", ann.public_key());
-        ann.describe(&format!("hosts: [n1], recipe: baseline, vars: {{ {admins}, time: false, security_updates: false, admin_from: [{networks}] }}"));
+    let describe = |network: &str| {
+        let rules = format!(
+            "flush ruleset; add table inet t; add chain inet t in {{ type filter hook input priority 0; }}; \
+             add rule inet t in iif != lo ip saddr != {network} tcp dport 22 tcp flags syn reject;"
+        );
+        let units = "nftables: { files: [/etc/nftables.conf], on_change: reload }";
+        ann.describe(&format!("hosts: [n1], files: {{ /etc/nftables.conf: '{rules}' }}, units: {{ {units} }}"));
     };
-    describe("");
+    describe("10.0.0.0/8");
     ann.types("muster up; muster state move ssh://n1").success();
     describe("10.91.0.0/24");
     ann.types("muster up").success();

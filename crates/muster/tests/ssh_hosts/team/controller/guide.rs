@@ -68,6 +68,9 @@ fn two_people_share_a_controller_and_one_recovers_it() {
     let old_backup = "$XDG_STATE_HOME/muster/lab-*.muster-backup --key-file ~/.config/muster/lab-backup.key";
     assert_says(&bob.types(&steps.next("access end")).success(), &["backup"]);
     bob.types(&steps.next("access rotate")).success();
+    wait_for("a backup with the new keys", PATIENCE, || {
+        (!bob.runs("muster status --json").success().stdout.contains("replaced after the last backup")).then_some(())
+    });
     assert_ne!(ann.runs("muster status").code, 0);
     for host in ["n1", "n2", "n3", "vault@n3"] {
         assert_eq!(ann.ssh(host, "true").code, 255, "{host}");
