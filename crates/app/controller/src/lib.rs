@@ -13,7 +13,6 @@ mod nodes;
 pub mod notify;
 pub mod openapi;
 pub mod operations;
-mod outage;
 mod own_host;
 mod reconcilers;
 mod schedules;
@@ -43,8 +42,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::commands::CommandLine;
 use crate::interfaces::Interface;
+use crate::notify::outage::Outage;
 use crate::operations::Examine;
-use crate::outage::Outage;
 
 pub use crate::notify::target::NotifyOptions;
 

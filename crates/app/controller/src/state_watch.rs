@@ -12,7 +12,7 @@ use muster_store::Store;
 use muster_store_sql::CommitWatcher;
 use tokio::sync::watch;
 
-use crate::outage::Outage;
+use crate::notify::outage::Outage;
 
 #[derive(Clone)]
 pub(super) struct Watched {

@@ -65,6 +65,7 @@ fn new_spellings_mean_the_same_as_released_ones() {
         ("node ls lab", "status lab"),
         ("node addresses --write", "hosts --write"),
         ("node set fold a1 a2", "nodes fold a1 a2"),
+        ("node inventory --format ssh", "inventory --format ssh"),
         ("data transfer list", "transfer ls"),
         ("image remove a", "image rm a"),
         ("exec --parallel 3 --no-stdin a -- b", "exec --fanout 3 -n a -- b"),

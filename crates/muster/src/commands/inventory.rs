@@ -1,4 +1,4 @@
-//! `muster inventory`: prints the nodes of a cluster for Ansible or for `ssh`.
+//! `muster node inventory`: prints the nodes of a cluster for Ansible or for `ssh`.
 
 use muster_api::Permission;
 use muster_app::error::Failure;
@@ -14,9 +14,9 @@ use crate::nested;
 /// Existing hosts are listed with their log-in. Other nodes are reached with `muster forward`, and need your key in their file.
 /// `muster play` needs neither.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster inventory\n  \
-                        muster inventory --format static > hosts.json && ansible -i hosts.json web -m ping\n  \
-                        muster inventory @web --format ssh > ssh.config && ssh -F ssh.config web-1")]
+#[command(after_help = "Examples:\n  muster node inventory\n  \
+                        muster node inventory --format static > hosts.json && ansible -i hosts.json web -m ping\n  \
+                        muster node inventory @web --format ssh > ssh.config && ssh -F ssh.config web-1")]
 pub(crate) struct Args {
     /// Nodes: web-1, web-[1-3,7], @group, '*', separated by commas; CLUSTER:NODES for another cluster
     #[arg(default_value = "*")]
@@ -43,7 +43,7 @@ enum Format {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::UseNodes(15)),
+    section: Some(Section::Under("node", 3, "inventory")),
     documents: &[],
     // Variables may be confidential.
     execution: |args| Execution::new(if args.source { Route::Look(Permission::Operate) } else { Route::Here }),

@@ -12,7 +12,6 @@ mod event;
 mod frame;
 mod kept;
 pub mod lineage;
-mod load;
 pub mod machine;
 mod membership;
 mod preview;
@@ -36,8 +35,8 @@ pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health,
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
 pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal, SETTLE_SHARED, SharedRequest};
-pub use load::{LOAD, LOAD_FOR_CONTROLLER, LoadReply};
 pub use machine::data;
+pub use machine::load::{LOAD, LOAD_FOR_CONTROLLER, LoadReply};
 pub use machine::mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use membership::{
     Answer, FORGET_NODES, GOSSIP_PORT, GossipConfig, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply,

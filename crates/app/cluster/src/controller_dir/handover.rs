@@ -4,11 +4,9 @@
 //! after the target has removed the mark, so at no moment can both change it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
-use muster_app::paths::Paths;
 use muster_engine::output;
 use muster_provider::Tags;
 use muster_types::shell::quote;
@@ -16,13 +14,14 @@ use muster_types::{ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::logins::REMOVE_LINES;
+pub use super::move_mark::settle;
+use super::move_mark::{read_mark, write_mark};
 use super::{ControllerDir, installation, operators};
 use crate::agents::on_each;
 use crate::context::Context;
 use crate::open::{EngineOptions, holder};
 use crate::state::{backup, restore};
 
-const MARK: &str = "moving.json";
 const LEASE_MS: u64 = 60_000;
 /// The file on a node's host that names its controller.
 const ON_HOST: &str = "/var/lib/muster-host/controller";
@@ -46,41 +45,6 @@ pub struct FormerKey {
     pub accounts: BTreeSet<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Mark {
-    /// If not, this folder is the source.
-    is_arriving: bool,
-    /// The process that may open the cluster.
-    process: u32,
-}
-
-fn mark_file(cluster: &ClusterName, paths: &Paths) -> PathBuf {
-    paths.cluster(cluster).join(MARK)
-}
-
-fn read_mark(cluster: &ClusterName, paths: &Paths) -> Result<Option<Mark>, Failure> {
-    match fs_err::read(mark_file(cluster, paths)) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        text => Ok(Some(serde_json::from_slice(&text?).map_err(anyhow::Error::from)?)),
-    }
-}
-
-fn write_mark(cluster: &ClusterName, is_arriving: bool, paths: &Paths) -> Result<(), Failure> {
-    muster_stdx::create_private_dir(&paths.cluster(cluster))?;
-    let text = serde_json::to_vec(&Mark { is_arriving, process: std::process::id() }).map_err(anyhow::Error::from)?;
-    Ok(muster_stdx::write_atomic(&mark_file(cluster, paths), &text, 0o600)?)
-}
-
-/// Called before a provider of the cluster is opened.
-pub(crate) fn require_settled(cluster: &ClusterName, paths: &Paths) -> Result<(), Failure> {
-    if read_mark(cluster, paths)?.is_none_or(|mark| mark.process == std::process::id()) {
-        return Ok(());
-    }
-    let hint = "if that was interrupted, repeat `muster state move` where it was started; `muster state move sqlite` there \
-                takes the state back";
-    Err(Failure::new(format!("cluster {cluster} is being moved to another machine"), hint, ExitStatus::LOCKED))
-}
-
 /// On the source. Fails while a command changes one of the clusters.
 pub async fn freeze(clusters: &[ClusterName], context: &Context) -> Result<(), Failure> {
     let store = context.store()?;
@@ -88,15 +52,6 @@ pub async fn freeze(clusters: &[ClusterName], context: &Context) -> Result<(), F
         let lease = store.acquire(name, &holder("muster state move")?, LEASE_MS).await?;
         write_mark(name, false, &context.paths)?;
         store.release(&lease).await?;
-    }
-    Ok(())
-}
-
-/// Lets all processes of this folder use the clusters.
-pub fn settle(clusters: &[ClusterName], paths: &Paths) -> Result<(), Failure> {
-    for name in clusters.iter().filter(|name| mark_file(name, paths).exists()) {
-        fs_err::remove_file(mark_file(name, paths))?;
-        fs_err::File::open(paths.cluster(name))?.sync_all()?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ mod address;
 pub mod handover;
 pub mod installation;
 pub mod logins;
+pub(crate) mod move_mark;
 pub mod operators;
 pub mod orders;
 pub mod own_key;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::backend;
 use super::files::HOME;
 use crate::context::Context;
-use crate::controller_dir::handover;
+use crate::controller_dir::move_mark;
 
 #[derive(Serialize, Deserialize)]
 struct Home {
@@ -31,7 +31,7 @@ pub fn elsewhere(cluster: &ClusterName, context: &Context) -> Result<Option<Stri
 }
 
 pub(crate) fn require_here(cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
-    handover::require_settled(cluster, &context.paths)?;
+    move_mark::require_settled(cluster, &context.paths)?;
     let Some(home) = elsewhere(cluster, context)? else { return Ok(()) };
     let message = format!("the machines of cluster {cluster} can only be managed from {home}");
     let hint = format!("run the command there; if that machine is lost, run `muster down {cluster} --give-up`");

@@ -9,7 +9,7 @@ use muster_types::ClusterName;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
-use crate::outage::{self, Outage};
+use crate::notify::outage::{self, Outage};
 
 /// A cluster without a status cannot be observed.
 pub(super) fn encode(

@@ -3,5 +3,6 @@
 pub(crate) mod incidents;
 mod mail;
 pub(crate) mod notification;
+pub(crate) mod outage;
 pub(crate) mod target;
 pub mod trial;

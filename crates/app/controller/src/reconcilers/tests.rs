@@ -73,7 +73,7 @@ async fn an_error_in_one_reconciler_does_not_hold_up_another() {
     let context = Context::new(registry, Arc::new(Printer::new(Format::Json)), None).unwrap();
     let (_writing, written) = watch::channel(());
     let clusters =
-        Clusters::new(&context, &Watched { outage: crate::outage::Outage::default(), store, written }, false);
+        Clusters::new(&context, &Watched { outage: crate::notify::outage::Outage::default(), store, written }, false);
 
     let (sender, receiver) = mpsc::channel(1);
     let example =

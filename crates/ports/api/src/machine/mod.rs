@@ -1,6 +1,7 @@
 //! What an agent reports about its machine in its status: faults, mounts and lasting data.
 
 pub mod data;
+pub(crate) mod load;
 pub(crate) mod mounts;
 
 use muster_types::Timestamp;

@@ -46,6 +46,11 @@ fn active(line: &str) -> Option<VolumeMount> {
     Some(VolumeMount { volume, path: path.to_owned(), is_managed: false, state, used_bytes: None, free_bytes: None })
 }
 
+/// XFS, overlays and some versions of ext4 do not show in their options that they have stopped.
+pub(crate) fn has_stopped(path: &str) -> bool {
+    rustix::fs::getxattr(path, "user.muster", &mut [0_u8; 0][..]) == Err(rustix::io::Errno::IO)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@ mod lineage;
 use std::sync::Arc;
 use std::time::Duration;
 
+use muster_api::lineage::{BeginRun, LastRun};
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, StepOutcome};
 use muster_cloudinit::{CloudConfig, Purpose, StepKind, parse_document};
 use muster_types::Generation;
@@ -57,6 +58,17 @@ impl ParsedRequest {
 }
 
 impl Applier {
+    pub(super) fn last_run(&self) -> Option<LastRun> {
+        lineage::last_run(&self.shared.folder)
+    }
+
+    pub(super) async fn begin_run(&self, request: &BeginRun) -> Result<(), ApplyRefusal> {
+        let _turn = self.shared.orders.lock().await;
+        self.check(request.generation)?;
+        lineage::accept(&self.shared.folder, &request.lineage, request.generation).map_err(ApplyRefusal::UnknownRun)?;
+        self.check_generation(request.generation)
+    }
+
     /// Takes the present state of the software of recipes as intended.
     pub async fn accept_changes(&self, generation: Generation) -> Result<(), ApplyRefusal> {
         let _turn = self.shared.orders.lock().await;
@@ -85,8 +97,8 @@ impl Applier {
         let shared = &self.shared;
         let _turn = shared.orders.lock().await;
         self.check(request.generation)?;
-        if let Some(lineage) = &request.lineage {
-            self.accept_lineage(lineage, request.generation)?;
+        if let Some(runs) = &request.lineage {
+            lineage::accept(&self.shared.folder, runs, request.generation).map_err(ApplyRefusal::UnknownRun)?;
         }
         shared.check_trial(&request)?;
         let is_on_trial = request.is_on_trial;

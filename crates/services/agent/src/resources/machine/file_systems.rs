@@ -13,6 +13,7 @@ use super::layout::{Access, Layout};
 use super::probe::{Probe, run};
 use super::{HUNG_AFTER, PATIENCE};
 use crate::apply::Applier;
+use crate::resources::mounts::has_stopped;
 
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// Writes fail while a few blocks are still free.
@@ -126,11 +127,6 @@ impl Usage {
 /// Rounded down; 0 without a limit, as for the inodes of btrfs.
 fn percent(used: u64, free: u64) -> u64 {
     used.saturating_mul(100).checked_div(used.saturating_add(free)).unwrap_or(0)
-}
-
-/// XFS, overlays and some versions of ext4 do not show in their options that they have stopped.
-pub(crate) fn has_stopped(path: &str) -> bool {
-    rustix::fs::getxattr(path, "user.muster", &mut [0_u8; 0][..]) == Err(Errno::IO)
 }
 
 /// The kernel answers these calls from memory, so a sleeping disk stays asleep. `written` is a file that must be writable.

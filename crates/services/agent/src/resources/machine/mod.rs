@@ -34,8 +34,6 @@ use probe::Probe;
 use smart::Smart;
 use units::Units;
 
-pub(crate) use file_systems::has_stopped;
-
 /// How long a status waits for one observation.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The same for all of them. After three seconds, the owner would take the agent for dead.

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::place::Place;
-use crate::resources::machine::has_stopped;
+use crate::resources::mounts::has_stopped;
 
 /// After this time, the scripts examine the places in any case.
 const VALIDITY: Duration = Duration::from_mins(5);

@@ -40,7 +40,8 @@ async fn continue_from_each_write() {
         for host in Host::both(kind, &sample) {
             let folder = host.node.folder.path();
             let states = states_after_writes(&host);
-            assert!(states.len() >= 5, "{}: only {} writes were seen", host.name, states.len());
+            // Writes of two threads can share one stop.
+            assert!(states.len() >= 3, "{}: only {} writes were seen", host.name, states.len());
             for (call, state) in states.into_iter().step_by(muster_testkit::count(5, 1)) {
                 state.restore(folder);
                 let current = fs_err::read_to_string(folder.join("current")).unwrap_or_default();
