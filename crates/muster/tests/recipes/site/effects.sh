@@ -37,7 +37,7 @@ sed s/256/64/ cluster.yaml > smaller.yaml
 refused 'do not fit into 64 MiB' muster up smaller.yaml --yes
 
 on store-1 'systemctl stop muster-logs-server gluster-pool; kill -KILL "$(pidof glusterfsd)"'
-eventually 'its journal does not reach store-1: Connection refused' muster status
+eventually 'its journal does not reach store-1: Connection refused' muster status --json
 muster up
 eventually '^gone$' on monitor-1 'test -e /run/muster/warnings/logs || echo gone'
 expect '^text$' on store-1 'umask 077; echo text > /shared/file; setfacl -m u:nobody:r /shared/file; runuser -u nobody cat /shared/file'

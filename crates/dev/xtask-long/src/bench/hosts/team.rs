@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use muster_testkit::SshHosts;
 use xtask::setup;
 
-use super::{LIMIT, Lab, SETTLING};
+use super::{Lab, SETTLING};
 use crate::bench::measure::{median, milliseconds};
 
 #[derive(Debug, clap::Args)]
@@ -41,7 +41,7 @@ pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
             times.push(lab.shell(line, HOSTS).success().elapsed);
         }
     }
-    lab.sandbox.start(&["down", "--yes"]).wait_within(LIMIT).success();
+    lab.shell("$MUSTER down --yes && $MUSTER context use local", HOSTS).success();
     sleep(PAUSE);
 
     let times = times.map(|times| median(times).unwrap_or_default());
