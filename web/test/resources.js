@@ -10,7 +10,7 @@ services:
   mail: { command: sleep 9999 }
 `;
 const FSTAB = "/dev/scans/data /srv/scans auto defaults,nofail,x-systemd.device-timeout=10min 0 2";
-const FILL = "echo work /srv/work tmpfs size=1m >>/etc/fstab && fallocate -l 1000k /srv/work/big";
+const FILL = "mkdir /srv/work && mount -t tmpfs -o size=1m /dev/work /srv/work && fallocate -l 1000k /srv/work/big";
 
 await test(async (browser) => {
   write("cluster.yaml", FILE.replace("tags:", "files: { /etc/notice: text }, tags:"));
@@ -48,7 +48,7 @@ await test(async (browser) => {
   await inspect(page);
   await visit(page, "Health");
   await see(page, "certificate/ca");
-  await muster("exec", "app-2", "--", "sh", "-c", `mkdir /srv/work && mount -t tmpfs -o size=1m work /srv/work && ${FILL}`);
+  await muster("exec", "app-2", "--", "sh", "-c", FILL);
   await see(page.getByRole("row", { name: "disk/srv/work@app-2" }), "full");
   await inspect(page);
   await visit(page, "Events");

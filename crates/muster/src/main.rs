@@ -92,7 +92,7 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         }
         if execution.order.is_some() && matches!(execution.route, Route::Change(_)) {
             // It may change documents without taking a lease.
-            muster_cluster::state::format::convert(&context.paths)?;
+            muster_cluster::state::format::convert(&context.paths, &*context.reporter)?;
         }
         let work = async || run_when_unlocked(command, context).await;
         let result = Box::pin(audit::recorded(execution.order, context, work)).await;

@@ -129,7 +129,7 @@ pub async fn record_change<T: HasStatus>(
     action: String,
     work: impl AsyncFnOnce() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    crate::state::format::convert(&context.paths)?;
+    crate::state::format::convert(&context.paths, &*context.reporter)?;
     record(context, None, action.into(), work).await
 }
 

@@ -139,8 +139,8 @@ impl Context {
     }
 
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
-        let paths = self.paths.clone();
-        let convert = move || crate::state::format::convert(&paths);
+        let (paths, reporter) = (self.paths.clone(), Arc::clone(&self.reporter));
+        let convert = move || crate::state::format::convert(&paths, &*reporter);
         if let Some(server) = self.shared()? {
             return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?.with_conversion(convert)));
         }

@@ -3,6 +3,7 @@
 use std::io;
 
 use muster_app::paths::Paths;
+use muster_app::report::Reporter;
 use muster_sql::{CONTROL, Connection, LeaseEntry, Schema};
 use muster_stdx::create_private_dir;
 use muster_store::StoreError;
@@ -14,7 +15,7 @@ use super::{backend, migration};
 pub(crate) const COPY: &str = "before-format-4";
 
 /// Fails while a controller of 0.3 runs, or one of its commands changes a cluster. Creates no state.
-pub fn convert(paths: &Paths) -> Result<(), StoreError> {
+pub fn convert(paths: &Paths, reporter: &dyn Reporter) -> Result<(), StoreError> {
     if backend::server(paths)?.is_none() {
         migration::run(paths)?;
     }
@@ -31,7 +32,7 @@ pub fn convert(paths: &Paths) -> Result<(), StoreError> {
     if is_converted_now {
         let copy = paths.state.join(COPY);
         let kept = if copy.exists() { format!("; the former one is in {}", copy.display()) } else { String::new() };
-        tracing::warn!("the state was converted, and version 0.3 can no longer use it{kept}");
+        reporter.warning(&format!("the state was converted, and version 0.3 can no longer use it{kept}"));
         migration::replace_reaper(paths).map_err(migration::failed)?;
     }
     Ok(())

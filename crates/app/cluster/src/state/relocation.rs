@@ -79,7 +79,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
         Moved { place: server.location(), clusters: backend::count_clusters(&target)?, configuration, old_files };
     backend::switch_to(paths, Some((configured, server)));
     // Version 0.3 may have created the tables.
-    format::convert(paths)?;
+    format::convert(paths, &*context.reporter)?;
     migration::replace_reaper(paths)?;
     Ok(moved)
 }

@@ -1,4 +1,5 @@
 # Examines, installs and removes the controller on a host. Expects `program`, `state` and `caller`.
+# shellcheck disable=SC2154
 unit_file=/etc/systemd/system/muster-controller.service
 link=/usr/local/bin/muster
 

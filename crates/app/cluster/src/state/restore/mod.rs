@@ -100,7 +100,7 @@ async fn copy_in(
 ) -> Result<Restored, Failure> {
     let store = context.store()?;
     if wanted.is_empty() && !cas.is_empty() {
-        super::format::convert(&context.paths)?;
+        super::format::convert(&context.paths, &*context.reporter)?;
         return Ok(Restored {
             clusters: Vec::new(),
             queue: Queue::Skipped,
@@ -118,7 +118,7 @@ async fn copy_in(
         Box::pin(backup.confirm_takeover(&clusters, context)).await?;
     }
 
-    super::format::convert(&context.paths)?;
+    super::format::convert(&context.paths, &*context.reporter)?;
     let queue = backup.restore_queue(wanted, purpose, context)?;
     let mut authorities =
         if is_whole || !cas.is_empty() { backup.restore_cas(cas, true, context)? } else { Vec::new() };
