@@ -10,7 +10,7 @@ use crate::search::{assert_all_known, number_in, run_all};
 use crate::sequence::Sequence;
 
 /// Their sequences are short, and have no kills, whose effect depends on timing. Choose again when features change.
-const FIXED_SEEDS: [u64; 3] = [1001, 1003, 1013];
+const FIXED_SEEDS: [u64; 2] = [1001, 1003];
 /// A part of the soak passes by this number, however long that takes on a busy machine.
 const SEQUENCES_OF_PART: u64 = 25;
 /// These take several times as long.

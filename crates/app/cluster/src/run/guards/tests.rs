@@ -152,7 +152,7 @@ impl Case {
 
     fn taken_over(&mut self) -> &mut Self {
         self.with(|case| {
-            case.findings.newer_owner = Some(NewerOwner::Generation { held: Generation(1), newest: Generation(2) })
+            case.findings.newer_owner = Some(NewerOwner::Generation { held: Generation(1), newest: Generation(2) });
         })
     }
 
