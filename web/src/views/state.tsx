@@ -40,7 +40,8 @@ export function State() {
                 <CauseAndRemedy condition={backups} />
               ) : (
                 <p>
-                  No backups are scheduled. <code>muster {server ? `state move ${server}` : "serve"} --backup-to URL</code> writes them.
+                  No backups are scheduled.{" "}
+                  <code>muster {server ? `state move ${server}` : "serve"} --backup-to URL</code> writes them.
                 </p>
               )}
             </Card>
