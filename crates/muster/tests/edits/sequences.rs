@@ -25,6 +25,7 @@ const REPAIRED: &[&str] = &[
     "sandbox: up edition=1; up bootcmd=2; up; fail:check bootcmd=1 bootcmd.rerun=1",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
     "used: up edition=1 wiki=1 trust=1 tool=1; fail:tool; up wiki=0 trust=0 tool=0",
+    "sandbox: up folder.owner=1; up folder=0; up folder=1",
 ];
 
 #[test]

@@ -124,7 +124,7 @@ fn unrecorded_remainder(undoer: &Undoer<'_>, entry: &Entry) -> Option<String> {
         Assessment::Stays(reason) | Assessment::OnRequest(reason) => reason,
         Assessment::Undo(_) if matches!(item, Item::Ensured(_)) => "its `undo` has not run",
         Assessment::Undo(_) | Assessment::Shared => entry.reason.as_deref().filter(|reason| *reason != BY_LEDGER)?,
-        Assessment::Gone => return None,
+        Assessment::Gone | Assessment::WithFolder => return None,
     };
     Some(format!("{item}: {}", entry.kept(reason).reason))
 }

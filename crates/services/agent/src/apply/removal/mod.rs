@@ -79,7 +79,7 @@ impl List {
                 && entry.reason.is_none()
                 && removals.iter().any(|removal| removal.interrupts_work);
             match (undoer.assess(&entry.effect), &entry.reason) {
-                (Ok(Assessment::Gone), _) => {}
+                (Ok(Assessment::Gone | Assessment::WithFolder), _) => {}
                 _ if may_close => {}
                 (Ok(Assessment::Undo(_)), None) if entry.effect.has_undo() => {
                     removals.push(removal(
@@ -155,6 +155,7 @@ impl List {
         }
         let (reason, has_changed) = match assessment {
             Ok(Assessment::Gone) => (None, false),
+            Ok(Assessment::WithFolder) => return Ok(false),
             Ok(Assessment::OnRequest(reason)) if cause != Cause::NamedByUser => (Some(reason), false),
             Ok(Assessment::Shared) if cause == Cause::LeftDocument => (Some(SHARED), false),
             Ok(Assessment::Stays(reason)) => (Some(reason), false),
@@ -310,13 +311,23 @@ impl Worker {
         let undoer = self.shared.undoer(&self.document.steps);
         let mut list = List::read(undoer.folder)?;
         let wanted = list.wanted(undoer.wanted);
+        let mut gone = Vec::new();
         list.entries.retain(|entry| match &entry.effect.item {
             // Each document adds it again.
             Item::MountFlags(_) => false,
             // Its record is dropped only when it is undone.
             item @ Item::UnitState(_) => !wanted.contains(item),
-            item => !wanted.contains(item) && !matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone)),
+            item if wanted.contains(item) => false,
+            item => {
+                let is_gone = matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone));
+                gone.extend(is_gone.then(|| item.clone()));
+                !is_gone
+            }
         });
+        // The mode and the owner of a folder are gone only after the folder.
+        for item in gone.iter().filter(|item| matches!(item, Item::Attribute { .. })) {
+            undoer.drop_record(item).map_err(std::io::Error::other)?;
+        }
         list.write(undoer.folder)
     }
 

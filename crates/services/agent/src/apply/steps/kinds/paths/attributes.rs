@@ -139,13 +139,9 @@ pub(super) fn set(machine: &Machine, step: &Attributes) -> Result<bool, StepErro
 
 /// The path and its former value, if the cluster's value is still there and nothing else decides it now.
 fn former(undoer: &Undoer<'_>, path: &str, which: Attribute) -> Result<Option<(Opened, u32)>, StepError> {
-    let ledger = Ledger::on(undoer.machine);
-    let Some(record) = ledger.record::<Record>(&key(path, which))? else { return Ok(None) };
-    let wanted = muster_cloudinit::items(undoer.wanted);
-    // A folder that stays because of its content also stays private.
-    let is_kept_folder = ledger.has_created_folder(&record.target)? && !wanted.contains(&Item::Folder(path.to_owned()));
+    let Some(record) = Ledger::on(undoer.machine).record::<Record>(&key(path, which))? else { return Ok(None) };
     let is_replaced = |item: &Item| matches!(item, Item::File(other) | Item::Link(other) if other == path);
-    if is_kept_folder || wanted.iter().any(is_replaced) {
+    if muster_cloudinit::items(undoer.wanted).iter().any(is_replaced) {
         return Ok(None);
     }
     let is_own = |opened: &Opened| opened.get(which) != record.before && record.written.contains(&opened.get(which));
@@ -153,8 +149,16 @@ fn former(undoer: &Undoer<'_>, path: &str, which: Attribute) -> Result<Option<(O
 }
 
 pub(in crate::apply) fn assess(undoer: &Undoer<'_>, path: &str, which: Attribute) -> Result<Assessment, StepError> {
-    Ok(former(undoer, path, which)?
-        .map_or(Assessment::Gone, |_| undoer.unless_shared(path, "it returns to its earlier value")))
+    let Some((opened, _)) = former(undoer, path, which)? else { return Ok(Assessment::Gone) };
+    let is_declared = muster_cloudinit::items(undoer.wanted).contains(&Item::Folder(path.to_owned()));
+    // A folder that stays because of its content also stays private.
+    Ok(if is_declared || !Ledger::on(undoer.machine).has_created_folder(&opened.path)? {
+        undoer.unless_shared(path, "it returns to its earlier value")
+    } else if super::folder::has_wanted_content(undoer, path) {
+        Assessment::OnRequest("it may protect the files that stay in the folder")
+    } else {
+        Assessment::WithFolder
+    })
 }
 
 pub(in crate::apply) fn undo(undoer: &Undoer<'_>, path: &str, which: Attribute) -> Result<(), StepError> {

@@ -70,14 +70,19 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, path: &str) -> Result<Assess
     if !folder.exists() {
         return undoer.assess_folder(&folder);
     }
-    // It then goes with the last of these.
-    let is_inside = |item: &Item| item.place().is_some_and(|other| other != path && Path::new(other).starts_with(path));
-    let is_used = muster_cloudinit::items(undoer.wanted).iter().any(is_inside);
+    // It then goes with the last item in it.
+    let is_used = has_wanted_content(undoer, path);
     Ok(if !is_used && Ledger::on(undoer.machine).has_created_folder(&folder)? {
         undoer.unless_shared(path, "it is deleted if it is empty")
     } else {
         Assessment::Gone
     })
+}
+
+/// Whether the document has an item below this path.
+pub(super) fn has_wanted_content(undoer: &Undoer<'_>, path: &str) -> bool {
+    let is_inside = |item: &Item| item.place().is_some_and(|other| other != path && Path::new(other).starts_with(path));
+    muster_cloudinit::items(undoer.wanted).iter().any(is_inside)
 }
 
 pub(in crate::apply) fn undo(undoer: &Undoer<'_>, path: &str) -> Result<Option<&'static str>, StepError> {

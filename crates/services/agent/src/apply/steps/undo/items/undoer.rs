@@ -10,6 +10,8 @@ use crate::apply::steps::Machine;
 pub(in crate::apply) enum Assessment {
     /// Nothing of the cluster is left of it.
     Gone,
+    /// It stays or goes with its folder, and is not listed. It is assessed again if that returns to a document.
+    WithFolder,
     /// Says what undoing it does.
     Undo(&'static str),
     /// It is on a shared file system, and is undone when no node wants it any more.
