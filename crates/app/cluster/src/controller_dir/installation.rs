@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ControllerDir, operators, own_key};
 use crate::context::Context;
-use crate::state::backup_log::BackupLog;
+use crate::state::backup_log::{BackupLog, new_key_command};
 
 /// It is apart from the agent's program, which goes when the host leaves its cluster.
 pub const PROGRAM: &str = "/usr/local/lib/muster-controller/muster";
@@ -71,10 +71,9 @@ impl Installation {
         let present = ControllerDir::of(&context.paths).operators().all().map_err(operators::failed)?;
         let has_left = |name: &&String| !present.iter().any(|it| it.name == **name && !it.has_expired());
         let Some(former) = installation.backup_holders.iter().find(has_left) else { return Ok(()) };
-        let (server, target) = (&installation.server, &log.target);
         Err(Failure::usage(
             format!("nothing was changed: {former} has left, and could read the new keys in the next backup"),
-            format!("first run `muster state move {server} --backup-to {target} --key-file NEW_FILE`"),
+            format!("first run `{}`", new_key_command(&installation.server, &log.target)),
         ))
     }
 

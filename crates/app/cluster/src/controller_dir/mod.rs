@@ -1,6 +1,7 @@
 //! Paths and locks of the controller's own folder and socket, and what a controller has that was installed on a host.
 
 mod address;
+pub mod backup_key;
 pub mod handover;
 pub mod installation;
 pub mod logins;

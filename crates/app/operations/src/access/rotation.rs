@@ -8,6 +8,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::agents::on_each;
 use muster_cluster::agents::rotation::{self, Reasons};
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::backup_key::LentKeys;
 use muster_cluster::controller_dir::installation::Installation;
 use muster_cluster::controller_dir::{ControllerDir, operators};
 use muster_cluster::open::Opened;
@@ -33,6 +34,8 @@ pub struct RotationPlan {
     /// Each with the nodes that it will miss.
     clusters: Vec<(Opened, Reasons)>,
     named: Vec<NamedCa>,
+    /// Only after a theft, which cannot wait for a new key of the backups.
+    backup_keys: Option<LentKeys>,
 }
 
 /// Changes nothing.
@@ -40,7 +43,13 @@ pub async fn plan(scope: Scope, context: &Context) -> Result<RotationPlan, Failu
     if scope != Scope::Theft {
         Installation::require_private_backups(context)?;
     }
-    let mut plan = RotationPlan { report: AccessReport::default(), scope, clusters: Vec::new(), named: Vec::new() };
+    let mut plan = RotationPlan {
+        report: AccessReport::default(),
+        scope,
+        clusters: Vec::new(),
+        named: Vec::new(),
+        backup_keys: None,
+    };
     match scope {
         Scope::Cluster => Box::pin(plan.add_cluster(None, context)).await?,
         Scope::Controller => plan.add_controller(context)?,
@@ -60,6 +69,7 @@ pub async fn plan(scope: Scope, context: &Context) -> Result<RotationPlan, Failu
                     "those with its SSH certificates are closed",
                 ));
             }
+            plan.add_backups(context)?;
             let detail =
                 "replace the SSH keys, keys of backups, and credentials of clouds and databases on the stolen computer";
             plan.report.remaining.push(AccessItem::new("secret", "your own", detail));
@@ -85,6 +95,20 @@ impl RotationPlan {
                 let detail = "needs `muster context trust` with the new fingerprint before its next connection";
                 self.report.remaining.push(AccessItem::new("operator", &operator.name, detail));
             }
+        }
+        Ok(())
+    }
+
+    fn add_backups(&mut self, context: &Context) -> Result<(), Failure> {
+        self.backup_keys = LentKeys::find(context)?;
+        if let Some(LentKeys { remedy, .. }) = &self.backup_keys {
+            self.report.items.push(AccessItem::new(
+                "key",
+                "backups",
+                "no scheduled backup is written with it any more",
+            ));
+            let detail = format!("are suspended until they have a new key: run `{remedy}`");
+            self.report.remaining.push(AccessItem::new("secret", "backups", &detail));
         }
         Ok(())
     }
@@ -125,6 +149,9 @@ impl RotationPlan {
     pub async fn apply(mut self, context: &Context) -> Result<AccessReport, Failure> {
         let (place, is_theft) = (ControllerDir::of(&context.paths), self.scope == Scope::Theft);
         self.report.unreached.retain(|unreached| unreached.node.is_none());
+        if let Some(keys) = &self.backup_keys {
+            keys.mark_exposed(context)?;
+        }
         if is_theft {
             place.set_theft_open(true)?;
             // First, since a token reaches the nodes with whatever keys the controller has.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::backup_key::is_exposed;
 use muster_cluster::state::backup;
 use muster_cluster::state::backup_log::BackupLog;
 use muster_cluster::state::backup_log::keys::BackupKeys;
@@ -52,13 +53,19 @@ impl Schedule {
     /// Returns the time until the next backup.
     fn write_if_due(&self, runtime: &Handle, context: &Context) -> Result<Duration, Failure> {
         let (documents, target, now) = (context.documents(), self.target.location.to_string(), Timestamp::now());
+        let is_suspended = is_exposed(&self.key, context)?;
         let log = BackupLog::change(&documents, |log| {
             if log.target != target {
                 // The files of another target stay where they are.
                 *log = BackupLog { target: target.clone(), since: now, ..BackupLog::default() };
             }
             log.interval = self.interval;
+            log.is_suspended = is_suspended;
+            log.problem.take_if(|_| is_suspended);
         })?;
+        if is_suspended {
+            return Ok(PAUSE_MAX);
+        }
         // It marks the backups of this schedule, also those that the database forgets.
         let ending = format!("-{:08x}.{ENDING}", log.since.as_microsecond() & 0xffff_ffff);
         let is_due = log.due_in(now).is_zero() || log.keys.are_outdated(context) || log.has_other_key(&self.key);
@@ -114,6 +121,10 @@ impl Schedule {
         let (file, journals, target) =
             (folder.path().join(name), folder.path().join("journals"), self.target.join(name));
         backup::write(&file, Some(&self.key), context)?;
+        // A rotation marks the key before its first change, and may have begun since the last check.
+        if is_exposed(&self.key, context)? {
+            return Err(Failure::usage("its key may be stolen", "give the backups a new key"));
+        }
         let upload = async {
             // An existing bucket may forbid this. If the folder is missing, the upload says so.
             self.target.make_folder().await.ok();

@@ -7,6 +7,7 @@ use muster_api::Condition;
 use muster_app::error::Failure;
 use muster_app::paths::config_folder;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::backup_key::KEY_FILE;
 use muster_cluster::controller_dir::logins;
 use muster_cluster::controller_dir::orders::Order;
 use muster_ssh::{Payload, Target};
@@ -117,7 +118,7 @@ impl Schedule<'_> {
     /// Waits for the first backup, and returns why it has failed.
     pub(super) async fn apply(&self, host: &Host, introducer: &Introducer<'_>) -> Result<Option<String>, Failure> {
         let Some(target) = &self.request.backup_to else { return Ok(None) };
-        let key = format!("{STATE}/controller/backup.key");
+        let key = format!("{STATE}/{KEY_FILE}");
         let mut arguments = vec![format!("--backup-to={target}")];
         let storage = sftp_host(target)?;
         let place = storage.as_ref().map(|storage| logins::place(&storage.host, storage.port));

@@ -319,6 +319,45 @@ fn a_backup_from_before_a_rotation_is_reported_and_its_hosts_get_new_keys() {
 }
 
 #[test]
+fn after_a_theft_no_backup_is_written_with_a_key_that_people_have_had() {
+    let lab = Lab::new(0);
+    let installation = serde_json::json!({ "server": "ssh://n1", "public_key": "", "backup_holders": ["ann"] });
+    let backups_have = |state: &str| {
+        wait_for(state, PATIENCE, || {
+            let info = lab.muster("state info --json").success().any_json();
+            (info["backups"]["state"] == state && !info["backup_at"].is_null()).then_some(info)
+        })
+    };
+    let controller = serve_with_backups(&lab, "24h");
+    backups_have("healthy");
+    lab.sandbox.documents().put_json("controller/host/installation.json", &installation).unwrap();
+
+    let report = lab.muster("access rotate --stolen --yes --json").success();
+    assert_says(&report, &["muster state move ssh://n1 --backup-to"]);
+    backups_have("warning");
+    controller.kill();
+
+    // With this interval, one is due at once.
+    let written = backups(&lab);
+    let controller = serve_with_backups(&lab, "1s");
+    wait_for("the new interval", PATIENCE, || {
+        let log: Value = lab.sandbox.documents().json("controller/backups.json").unwrap()?;
+        (log["interval"]["secs"] == 1).then_some(())
+    });
+    assert!(backups_have("warning")["backups"]["cause"].as_str().unwrap().contains("suspended"));
+    controller.kill();
+    assert_eq!(backups(&lab), written);
+
+    lab.run(&["sh", "-c", "umask 077; seq 41 >new.key"]).success();
+    let controller = serve(&lab, &["--backup-to", "./backups", "--backup-key-file", "new.key"]);
+    wait_for("a backup with the new key", PATIENCE, || {
+        (lab.muster("state verify --key-file new.key").code == 0).then_some(())
+    });
+    backups_have("healthy");
+    controller.kill();
+}
+
+#[test]
 fn backups_that_vanish_are_a_warning_until_they_return() {
     let lab = Lab::new(0);
     let controller = serve_with_backups(&lab, "3s");

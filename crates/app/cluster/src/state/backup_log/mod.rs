@@ -42,6 +42,9 @@ pub struct BackupLog {
     /// An empty text, encrypted with the key of the last one.
     #[serde(default)]
     pub key_check: Option<String>,
+    /// None is written, because others may have the key since a theft.
+    #[serde(default)]
+    pub is_suspended: bool,
 }
 
 impl BackupLog {
@@ -62,12 +65,11 @@ impl BackupLog {
     }
 
     pub fn set_key(&mut self, key: &Key) {
-        self.key_check = Some(hex::encode(key.encrypt(DOCUMENT.as_bytes(), Vec::new())));
+        self.key_check = Some(key_check(key));
     }
 
     pub fn has_other_key(&self, key: &Key) -> bool {
-        let check = self.key_check.as_ref().and_then(|text| hex::decode(text).ok());
-        check.is_some_and(|check| key.decrypt(DOCUMENT.as_bytes(), &check).is_none())
+        self.key_check.as_ref().is_some_and(|check| !is_key_of(check, key))
     }
 
     /// The time until the next backup. A last one in the future counts as overdue: a clock has been set.
@@ -83,6 +85,10 @@ impl BackupLog {
         );
         let waited = Duration::try_from(now.duration_since(self.last_at.unwrap_or(self.since))).unwrap_or_default();
         match &self.problem {
+            _ if self.is_suspended => {
+                new(HealthState::Warning, format!("{last}; they are suspended, since their key may be stolen"))
+                    .with_remedy(format!("run `{}`", new_key_command("ssh://HOST", &self.target)))
+            }
             Some(problem) => new(HealthState::Warning, format!("{last}; the next one has failed: {problem}"))
                 .with_remedy("check the storage and the credentials of the controller, which tries again"),
             None if !self.vanished.is_empty() => {
@@ -96,6 +102,20 @@ impl BackupLog {
             None => new(HealthState::Healthy, last),
         }
     }
+}
+
+/// A text by which the key can be recognised.
+pub(crate) fn key_check(key: &Key) -> String {
+    hex::encode(key.encrypt(DOCUMENT.as_bytes(), Vec::new()))
+}
+
+pub(crate) fn is_key_of(check: &str, key: &Key) -> bool {
+    hex::decode(check).is_ok_and(|check| key.decrypt(DOCUMENT.as_bytes(), &check).is_some())
+}
+
+/// Gives the scheduled backups of an installed controller another key.
+pub(crate) fn new_key_command(server: &str, target: &str) -> String {
+    format!("muster state move {server} --backup-to {target} --key-file NEW_FILE")
 }
 
 /// `None` if there is nothing to say about the backups of this cluster.

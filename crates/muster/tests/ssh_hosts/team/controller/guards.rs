@@ -103,3 +103,27 @@ fn backups_and_their_host_stay_with_those_who_may_have_them() {
     assert_says(&ann.runs(&verify(first_key)), &["another key"]);
     bob.runs("muster access rotate --yes").success();
 }
+
+#[test]
+#[ignore = "soak team"]
+fn a_rotation_after_a_theft_suspends_the_backups_that_a_leaver_can_read() {
+    let site = Site::new(1);
+    let (ann, bob) = (site.person("ann"), site.person("bob"));
+    let schedule = "muster state move ssh://n1 --backup-to /srv/backups";
+    let backups = || site.hosts.run("a1", "ls /srv/backups");
+    ann.describe("hosts: [n1]");
+    ann.types(&format!("muster up; {schedule}")).success();
+    bob.types("muster context add lab --server ssh://n1; muster access end ann").success();
+    let before = backups();
+
+    let report = site.hosts.run("a1", "HOME=/root /usr/local/bin/muster access rotate --stolen --yes --json");
+    assert!(report.contains("--key-file NEW_FILE"), "{report}");
+    wait_for("the suspension", PATIENCE, || {
+        site.hosts.run("a1", "HOME=/root /usr/local/bin/muster state info --json").contains("suspended").then_some(())
+    });
+    assert_eq!(backups(), before);
+
+    bob.types(&format!("{schedule} --key-file ~/new.key")).success();
+    assert_ne!(backups(), before);
+    assert!(!bob.runs("muster status --json").success().stdout.contains("suspended"));
+}
