@@ -15,7 +15,6 @@ use muster_console::output::{Format, Printer};
 use muster_console::startup::with_runtime;
 use muster_provider::{Factory, Helper, find_helper};
 use muster_provider_plugin::PluginFactory;
-use muster_provider_ssh::ControllerLogin;
 use muster_supervisor::MachineType;
 
 pub(crate) const REGISTRY: Registry = Registry { providers: factories, formats: &[&OccopusFormat] };
@@ -47,16 +46,7 @@ fn built_in(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
     let program = std::env::current_exe()?;
     let images = paths.images().images_dir;
     let ssh_config = std::env::var_os(SSH_CONFIG).map(Into::into);
-    let controller = own_key::login(paths).map(|own| ControllerLogin {
-        config: own.config,
-        config_for_password: own.config_for_password,
-        refusals: own.refusals,
-        is_unattended: own.is_unattended,
-        server: own.server,
-        personal_keys: own.personal_keys,
-        witness: own.witness,
-        reserved_hosts: own.reserved_hosts,
-    });
+    let controller = own_key::login(paths);
     Ok(vec![
         Arc::new(muster_provider_local::LocalFactory { program: program.clone(), images: images.clone() }),
         Arc::new(muster_provider_docker::DockerFactory::new(program.clone())),

@@ -8,6 +8,7 @@ mod accepted_key;
 mod client;
 mod command;
 mod connection;
+mod controller_login;
 mod dialer;
 mod error;
 mod host_keys;
@@ -25,6 +26,7 @@ mod tunnel;
 pub mod witness;
 
 pub use client::{Client, HostKeys, Settings};
+pub use controller_login::ControllerLogin;
 pub use dialer::SshDialer;
 pub use error::{Problem, SshError};
 pub use host_keys::known_hosts_name;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_provider::{Factory, HostLogin, OpenContext, Provider, ProviderError, SettingKeys};
 use muster_ssh::install::Programs;
-use muster_ssh::{Client, Settings as ClientSettings};
+use muster_ssh::{Client, ControllerLogin, Settings as ClientSettings};
 
 use crate::provider::SshProvider;
 use crate::record::Records;
@@ -22,27 +22,6 @@ pub struct SshFactory {
     pub config: Option<PathBuf>,
     /// Set on a host to which `muster state move` has brought the state.
     pub controller: Option<ControllerLogin>,
-}
-
-/// How a controller logs in with its own key. The settings `config`, `key` and `jump` describe the computers of people.
-#[derive(Debug, Clone)]
-pub struct ControllerLogin {
-    /// The settings of `ssh`, with the key.
-    pub config: PathBuf,
-    /// Replaces `config` if the cluster has a password for `sudo`.
-    pub config_for_password: Option<PathBuf>,
-    /// The folder in which refusals of the key and of passwords are noted.
-    pub refusals: PathBuf,
-    /// No person has sent the command.
-    pub is_unattended: bool,
-    /// The controller's address, as `muster context add` takes it.
-    pub server: String,
-    /// The public keys of the person who has sent the command.
-    pub personal_keys: Vec<String>,
-    /// The name of that person's `muster_ssh::witness`.
-    pub witness: Option<String>,
-    /// The hosts on which the key is not meant for that person's clusters, in lower case.
-    pub reserved_hosts: Vec<String>,
 }
 
 #[async_trait]

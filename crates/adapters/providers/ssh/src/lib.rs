@@ -23,5 +23,5 @@ mod recovery;
 mod settings;
 mod this_host;
 
-pub use factory::{ControllerLogin, SshFactory};
+pub use factory::SshFactory;
 pub use this_host::ThisHost;

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_provider::PasswordKind;
-use muster_ssh::{Client, Problem, Session, SshError, Target};
+use muster_ssh::{Client, ControllerLogin, Problem, Session, SshError, Target};
 use muster_types::Redacted;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use crate::absence::Absences;
-use crate::factory::ControllerLogin;
 
 /// Longer than the 15 minutes in which `pam_faillock` counts failures.
 const PASSWORD_PAUSE: Duration = Duration::from_hours(1);

@@ -15,7 +15,7 @@ use muster_provider::{
     Progress, Properties, Provider, ProviderError, Remains, Repair, Tags,
 };
 use muster_ssh::install::{self, Programs};
-use muster_ssh::{Client, Session, SshError, Target};
+use muster_ssh::{Client, ControllerLogin, Session, SshError, Target};
 use muster_stdx::Backoff;
 use muster_types::{ClientToken, MachineId, NetworkSelector, Redacted, Timestamp};
 use tokio::sync::Mutex;
@@ -23,7 +23,6 @@ use tokio::task::JoinSet;
 
 use crate::addresses::Addresses;
 use crate::dialer::HostDialer;
-use crate::factory::ControllerLogin;
 use crate::handover::Handovers;
 use crate::host;
 use crate::logins::Logins;

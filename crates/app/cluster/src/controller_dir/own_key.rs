@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use muster_app::env::{CALLER, UPLOAD_ROOT};
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
+use muster_ssh::ControllerLogin;
 
 use super::installation::Installation;
 use crate::context::Context;
@@ -27,24 +28,6 @@ pub(super) const RESERVED: &str = "reserved.json";
 /// It has a file for each host that has refused the key.
 pub(super) const REFUSALS: &str = "refusals";
 
-/// What a process on the controller's host needs to log in to other hosts.
-pub struct OwnLogin {
-    /// Settings of `ssh` that name the key, and the accounts of the caller.
-    pub config: PathBuf,
-    /// Unless the caller has sent secrets: the settings with the accounts to which a stored password for `sudo` belongs.
-    pub config_for_password: Option<PathBuf>,
-    pub refusals: PathBuf,
-    /// No operator has sent the command.
-    pub is_unattended: bool,
-    pub server: String,
-    /// The public keys of the caller.
-    pub personal_keys: Vec<String>,
-    /// The name of the caller's witness.
-    pub witness: Option<String>,
-    /// The hosts that the caller must not add to a cluster, in lower case.
-    pub reserved_hosts: Vec<String>,
-}
-
 /// It has the key, and the settings of `ssh`.
 pub(super) fn folder(paths: &Paths) -> PathBuf {
     paths.state.join("controller/ssh")
@@ -55,7 +38,7 @@ pub fn exists(paths: &Paths) -> bool {
     folder(paths).join(KEY).exists()
 }
 
-pub fn login(paths: &Paths) -> Option<OwnLogin> {
+pub fn login(paths: &Paths) -> Option<ControllerLogin> {
     let folder = exists(paths).then(|| folder(paths))?;
     let caller = std::env::var(CALLER).ok();
     let of_caller = caller.as_ref().map(|caller| folder.join(format!("{CONFIG}-{caller}")));
@@ -65,7 +48,7 @@ pub fn login(paths: &Paths) -> Option<OwnLogin> {
     let reserved = fs_err::read(folder.join(RESERVED)).unwrap_or_default();
     let mut reserved: BTreeMap<String, BTreeSet<String>> = serde_json::from_slice(&reserved).unwrap_or_default();
     reserved.retain(|_, operators| caller.as_ref().is_some_and(|caller| !operators.contains(caller)));
-    Some(OwnLogin {
+    Some(ControllerLogin {
         config: of_caller.filter(|file| file.exists()).unwrap_or_else(|| folder.join(CONFIG)),
         config_for_password: sent(secrets::SENT).is_none().then(|| folder.join(CONFIG)),
         refusals: folder.join(REFUSALS),
