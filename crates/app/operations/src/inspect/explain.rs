@@ -3,6 +3,7 @@
 use muster_api::{Condition, Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::own_key;
 use muster_cluster::file::saved_files;
 use muster_cluster::health::{self, Checks};
 use muster_cluster::hosts::away;
@@ -36,6 +37,10 @@ pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Fail
         Some(record) => saved_files::look(&record, context).await,
         None => None,
     };
+    // Elsewhere, `status` does this.
+    if let Some(hosts) = opened.providers.existing_hosts().filter(|_| own_key::exists(&context.paths)) {
+        hosts.check_logins();
+    }
     let desired_state = file.as_ref().map(|file| file as &dyn DesiredState);
     let engine = opened.engine("explain", EngineOptions::default())?.engine;
     let found = engine.explain(&opened.name, desired_state, &name).await?;

@@ -4,6 +4,7 @@ use muster_api::{Condition, StatusDocument};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::own_key;
 use muster_cluster::health::{self, Checks};
 use muster_types::Phase;
 
@@ -18,7 +19,8 @@ pub async fn status(cluster: Option<&str>, context: &Context) -> Result<ClusterS
     let opened = context.open(cluster).await?;
     let record = opened.store.cluster(&opened.name).await?;
     let is_leaving = record.as_ref().is_some_and(|record| record.removing);
-    if let Some(hosts) = opened.providers.existing_hosts() {
+    // A team's controller checks log-ins only for `explain`, since they would double the time of the command.
+    if let Some(hosts) = opened.providers.existing_hosts().filter(|_| !own_key::exists(&context.paths)) {
         hosts.check_logins();
     }
 

@@ -102,3 +102,17 @@ fn ask_as_browser(web: &Running, run: impl Fn(&str) -> serde_json::Value) -> ser
     let session = run(&format!("curl -fsS -X POST -H 'Authorization: Bearer {code}' {server}/api/v1/session"));
     run(&format!("curl -fsS -H 'Authorization: Bearer {}' {server}/api/v1/health", session["token"].as_str().unwrap()))
 }
+
+#[test]
+#[ignore = "soak team"]
+fn status_logs_in_to_no_host_whose_agent_answers_and_explain_does() {
+    let site = Site::new(2);
+    let ann = site.person("ann");
+    ann.describe("hosts: [n1, n2]");
+    ann.types("muster up; muster state move ssh://n1").success();
+    site.hosts.run("a2", "sed -i /muster-controller@/d /home/*/.ssh/authorized_keys");
+
+    let status = ann.runs("muster status --json").success().json();
+    assert!(status["nodes"][1]["reason"].as_str().unwrap_or_default().is_empty(), "{status}");
+    assert_says(&ann.runs("muster explain node-2"), &["it is ready, but", "n2"]);
+}
