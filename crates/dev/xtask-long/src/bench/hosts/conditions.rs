@@ -12,9 +12,9 @@ use crate::bench::measure::{median, milliseconds};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::bench) struct Args {
-    /// A release build of version 0.4, which observes neither
+    /// A release build of version 0.4, which observes neither; without it, `status` is not measured
     #[arg(long, value_name = "PATH")]
-    released: PathBuf,
+    released: Option<PathBuf>,
     /// How often `status` runs; the result is the median
     #[arg(long, default_value_t = 41, value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
@@ -26,22 +26,28 @@ const IDLE_TIME: Duration = Duration::from_mins(1);
 /// The agent's own time and that of the programs that it has waited for, in ticks of 10 ms. See proc(5).
 const TICKS: &str = "awk '{ print $14 + $15 + $16 + $17 }' /proc/$(systemctl show -P MainPID muster-agent)/stat";
 
-const METHOD: &str = "Method: each version has a cluster of sandbox nodes with its own agents. Both clusters run at once, and the \
-    commands take turns. The idle agents are those of three used hosts with declared data on a second disk. Their figure is the \
-    highest of the three in one minute, and includes the programs that they start.\n\nAims: 1.2 times as long; 0.2 %.";
+const IDLE_METHOD: &str = "Method: the agents are those of three used hosts with declared data on a second disk. The figure is the \
+    highest of the three in one minute, and includes the programs that they start.\n\nAim: 0.2 %.";
+const STATUS_METHOD: &str = "Method: each version has a cluster of sandbox nodes with its own agents. Both clusters run at once, and the \
+    commands take turns.\n\nAim: 1.2 times as long.";
 
 pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
     setup::ensure()?;
     let program = &fs_err::canonicalize(program)?;
-    let [today, released] = status_times([program, &fs_err::canonicalize(&args.released)?], args.runs)?;
     let [alone, watched] = idle_percentages(program)?;
+    let idle = format!(
+        "| processor time | |\n|---|--:|\n\
+         | an idle agent | {alone:.2} % |\n\
+         | the same under a controller | {watched:.2} % |\n\n{IDLE_METHOD}"
+    );
+    let Some(released) = &args.released else { return Ok(idle) };
+
+    let [today, released] = status_times([program, &fs_err::canonicalize(released)?], args.runs)?;
     Ok(format!(
-        "| | |\n|---|--:|\n\
-         | `status` of {NODES} nodes, median of {} runs | {} |\n\
+        "{idle}\n\n| `status` of {NODES} nodes | |\n|---|--:|\n\
+         | median of {} runs | {} |\n\
          | the same with version 0.4 | {} |\n\
-         | ratio | {:.2} |\n\
-         | processor time of an idle agent | {alone:.2} % |\n\
-         | the same under a controller | {watched:.2} % |\n\n{METHOD}",
+         | ratio | {:.2} |\n\n{STATUS_METHOD}",
         args.runs,
         milliseconds(today),
         milliseconds(released),
