@@ -10,7 +10,7 @@ use crate::search::{assert_all_known, number_in, run_all};
 use crate::sequence::{Machines, Sequence};
 
 /// Their sequences are short, and have no kills, whose effect depends on timing. Choose again when features change.
-const FIXED_SEEDS: [u64; 3] = [1001, 1003, 1013];
+const FIXED_SEEDS: [u64; 2] = [1001, 1003];
 /// A part of the soak passes by this number, however long that takes on a busy machine.
 const SEQUENCES_OF_PART: u64 = 25;
 /// These take several times as long.
@@ -29,9 +29,10 @@ fn fixed_seeds_break_no_law_in_a_new_way() {
 
 /// A sequence on hosts takes several times as long as one on sandbox nodes.
 #[test]
-fn only_the_first_fixed_seed_uses_hosts() {
-    let uses_hosts = FIXED_SEEDS.map(|seed| generate::random(seed).machines == Machines::Hosts);
-    assert_eq!(uses_hosts, [true, false, false]);
+fn fixed_seeds_have_no_kills_and_only_the_first_uses_hosts() {
+    let sequences = FIXED_SEEDS.map(generate::random);
+    assert_eq!(sequences.each_ref().map(|sequence| sequence.machines), [Machines::Hosts, Machines::Sandbox]);
+    assert!(sequences.iter().all(|sequence| !sequence.to_string().contains("kill:")));
 }
 
 macro_rules! parts {
