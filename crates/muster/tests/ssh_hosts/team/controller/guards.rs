@@ -112,8 +112,9 @@ fn a_rotation_after_a_theft_suspends_the_backups_that_a_leaver_can_read() {
     let schedule = "muster state move ssh://n1 --backup-to /srv/backups";
     let backups = || site.hosts.run("a1", "ls /srv/backups");
     ann.describe("hosts: [n1]");
+    bob.describe("hosts: [n1]");
     ann.types(&format!("muster up; {schedule}")).success();
-    bob.types("muster context add lab --server ssh://n1; muster access end ann").success();
+    bob.types("muster context add lab --server ssh://n1; muster up; muster access end ann").success();
     let before = backups();
 
     let report = site.hosts.run("a1", "HOME=/root /usr/local/bin/muster access rotate --stolen --yes --json");
