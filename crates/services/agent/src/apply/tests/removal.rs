@@ -137,8 +137,8 @@ users:
     }
 }
 
-const PRIVATE_FOLDER: &str = "steps: [{kind: folders, name: /spool, mode: '0700'}]";
-const PLAIN_FOLDER: &str = "steps: [{kind: folders, name: /spool}]";
+const PRIVATE_FOLDER: &str = "muster: {prune: true, version: 2, steps: [{kind: folders, name: /spool, mode: '0700'}]}";
+const PLAIN_FOLDER: &str = "muster: {prune: true, version: 2, steps: [{kind: folders, name: /spool}]}";
 
 fn folder_mode(node: &Node) -> u32 {
     fs_err::metadata(node.root().join("spool")).unwrap().permissions().mode() & 0o777
@@ -152,7 +152,7 @@ async fn a_kept_folder_that_returns_without_its_mode_lists_that() {
         agent.apply("{}").await;
         assert_eq!(agent.kept(), ["folder:/spool"]);
 
-        agent.apply(PLAIN_FOLDER).await;
+        agent.apply(&PLAIN_FOLDER.replace("prune: true,", "")).await;
         assert_eq!(agent.kept(), ["mode:/spool"]);
         agent.change_kept(KeptAction::Remove, "mode:/spool").await;
         assert_eq!(folder_mode(&node), 0o755);
@@ -163,13 +163,13 @@ async fn a_kept_folder_that_returns_without_its_mode_lists_that() {
 async fn a_folder_with_content_keeps_its_mode_until_it_returns_without_one() {
     for node in both_kinds() {
         let agent = node.agent();
-        agent.prune(PRIVATE_FOLDER).await;
+        agent.apply(PRIVATE_FOLDER).await;
         node.write("spool/theirs", "theirs");
         agent.apply(PRUNE).await;
         assert_eq!(agent.kept(), ["folder:/spool"]);
         assert_eq!(folder_mode(&node), 0o700);
 
-        agent.prune(PLAIN_FOLDER).await;
+        agent.apply(PLAIN_FOLDER).await;
         assert!(agent.kept().is_empty());
         assert_eq!(folder_mode(&node), 0o755);
     }
@@ -179,7 +179,7 @@ async fn a_folder_with_content_keeps_its_mode_until_it_returns_without_one() {
 async fn the_mode_of_a_folder_that_stays_for_declared_files_is_listed() {
     for node in both_kinds() {
         let agent = node.agent();
-        agent.prune(&(files(&["/spool/a"]) + PRIVATE_FOLDER)).await;
+        agent.apply(&(files(&["/spool/a"]) + PRIVATE_FOLDER)).await;
         agent.prune(&files(&["/spool/a"])).await;
         assert_eq!(agent.kept(), ["mode:/spool"]);
         assert_eq!(folder_mode(&node), 0o700);
