@@ -120,6 +120,11 @@ fn keys_are_replaced_only_when_the_controller_has_reached_all_nodes() {
     ann.laptop.write("sandbox.yaml", "cluster: sandbox\ngroups: { web: { count: 1 } }\n");
     ann.runs("muster up sandbox.yaml; cp -a $XDG_STATE_HOME ../copy").success();
     let with_copy = "XDG_STATE_HOME=$PWD/../copy muster --context local exec lab:node-1 -- true";
+    // Each repair by the controller raises the generation. A node compares that only after it has accepted the key.
+    let accepts_keys_of_copy = || {
+        let output = ann.runs(with_copy);
+        output.code == 0 || output.stderr.contains("which this node has already accepted")
+    };
 
     let block = "add table inet test; add chain inet test in { type filter hook input priority 0; }; \
                  add rule inet test in ip saddr 10.91.0.11 tcp dport 22 drop";
@@ -132,10 +137,10 @@ fn keys_are_replaced_only_when_the_controller_has_reached_all_nodes() {
     site.hosts.host("a2").cut_power();
     let moved = ann.runs(&state_move(&ann, "ssh://n1")).exits(3);
     assert_says(&moved, &["the keys were not replaced", "finds them: sandbox"]);
-    ann.runs(with_copy).success();
+    assert!(accepts_keys_of_copy());
     site.hosts.host("a2").power_on();
     ann.runs(&state_move(&ann, "ssh://n1")).success();
-    assert_ne!(ann.runs(with_copy).code, 0);
+    assert!(!accepts_keys_of_copy());
 
     let names = |command: &str| ann.runs(command).success().json()["clusters"].as_array().unwrap().len();
     assert_eq!((names("muster ls --json"), names("muster --context local ls --json")), (1, 1));
