@@ -21,10 +21,16 @@ esac
 state=$(scontrol show config | setting StateSaveLocation)
 mark=$(mktemp)
 trap 'rm -f "$mark"' EXIT
-scontrol update nodename="$1" state=undrain
+# For a node that has not registered since the controller's start, Slurm ends the drain and then reports an invalid state.
+if ! said=$(scontrol update nodename="$1" state=undrain 2>&1); then
+  read_node "$1"
+  case $node_flags in *DRAIN*) echo "$said" >&2 && exit 1 ;; esac
+fi
 # The controller writes its state every five seconds. One that dies before would drain the node again.
 tries=0
 until [ -n "$(find "$state/node_state" -newer "$mark")" ] || [ $tries -eq 50 ]; do
   tries=$((tries + 1))
   sleep 0.2
 done
+# Slurm flushes the file, but not the folder in which it has replaced the former one.
+sync "$state" || true

@@ -288,3 +288,24 @@ fn slurm() {
     assert!(followed.len() == 1 && followed[0].starts_with("node resume compute-1"), "{followed:?}");
     trial.pass_all_faults();
 }
+
+#[test]
+#[ignore = "soak failures"]
+fn slurm_resumes_a_node_that_has_not_registered_yet() {
+    let trial = Trial::new(SLURM);
+    let head = trial.lab.hosts.host(SERVER);
+    let shows = |state: &str| {
+        eventually(state, || {
+            let shown = head.console("scontrol show node a2");
+            (shown.stdout.contains(state), shown)
+        });
+    };
+    head.console("scontrol update nodename=a2 state=drain reason='Kill task failed'").success();
+    trial.lab.hosts.run("a2", "systemctl kill --signal=STOP slurmd");
+    head.console("systemctl restart slurmctld").success();
+    shows("State=UNKNOWN+DRAIN");
+
+    head.console("/usr/local/sbin/slurm-resume a2").success();
+    trial.lab.hosts.run("a2", "systemctl kill --signal=CONT slurmd");
+    assert!(!head.console("scontrol show node a2").success().stdout.contains("DRAIN"));
+}
