@@ -125,16 +125,28 @@ fn keep(applied: &Tree, before: &Tree, wanted: &mut Tree) -> bool {
             each(value, before, |value, before| take(value, before, contains(ran, before)));
         } else if key.as_str() == "muster" {
             let list = if value.get("steps").is_some() { "steps" } else { "reload" };
-            let Some((reloads, before)) = child(value, list).zip(before.get("reload")) else { continue };
-            each(reloads, before, |reload, before| {
+            let Some(Node::Seq(reloads)) = child(value, list).map(|list| &mut list.node) else { continue };
+            let earlier = before.get("reload").and_then(Tree::as_seq).unwrap_or_default();
+            // Typed steps and backups give the two lists different entries.
+            for reload in reloads {
+                let same: Vec<&Tree> = earlier.iter().filter(|before| is_same_step(before, reload)).collect();
+                let [before] = same[..] else { continue };
                 let has_run = ran.get("reload").or(ran.get("steps")).is_some_and(|ran| contains(ran, before));
                 if let Some((command, before)) = child(reload, "command").zip(before.get("command")) {
                     take(command, before, has_run);
                 }
-            });
+            }
         }
     }
     is_changed
+}
+
+/// A reload need not have a name.
+fn is_same_step(one: &Tree, other: &Tree) -> bool {
+    ["kind", "name", "files"].into_iter().all(|key| match (one.get(key), other.get(key)) {
+        (Some(one), Some(other)) => one.same(other),
+        (one, other) => one.is_none() && other.is_none(),
+    })
 }
 
 /// Ignores a trailing line break of commands that have run, since an editor or `muster file fmt` may add or remove it.
@@ -191,6 +203,19 @@ pub(crate) fn cause_of_difference(rendering: Rendering<'_>, record: Option<&Node
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reload_keeps_only_its_own_earlier_command() {
+        let read = |text: &str| read(text).unwrap();
+        let (one, two) = ("{ name: one, command: first }", "{ name: two, command: second }");
+        let before = read(&format!("muster: {{ reload: [{{ name: script, command: start }}, {one}, {two}] }}"));
+        let applied = read(&format!("muster: {{ steps: [{one}, {two}, {{ kind: units, name: timer }}] }}"));
+        let mut wanted = read(&format!(
+            "muster: {{ steps: [{one}, {{ name: two, command: new }}, {{ kind: units, name: timer }}] }}"
+        ));
+        assert!(keep(&applied, &before, &mut wanted));
+        assert!(wanted.same(&applied));
+    }
 
     #[test]
     fn a_trailing_line_break_does_not_change_a_command() {
