@@ -14,6 +14,14 @@ share_mount_sftp() {
     -o BatchMode=yes,ConnectTimeout=5,ServerAliveInterval=5 && bindfs ${7:+"$7"} -o nosuid,nodev "$5" "$6"
 }
 
+# share_kill_sftp_mounts UNIT: kills the unit's sshfs and bindfs. After SIGTERM, one that waits for its server would end later, and
+# then unmount whatever has taken the place of its mount.
+share_kill_sftp_mounts() {
+  for process in $(pidof bindfs sshfs); do
+    if grep -qs "/$1\$" "/proc/$process/cgroup"; then kill -KILL "$process"; fi
+  done
+}
+
 # share_serve_sftp PORT FOLDER HOST_KEY AUTHORIZED_KEYS [OPTION…]: starts an sshd that serves only this folder.
 share_serve_sftp() (
   port=$1 folder=$2 key=$3 authorized=$4

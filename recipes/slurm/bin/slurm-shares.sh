@@ -282,6 +282,7 @@ stop() {
     if [ -e "$record" ]; then detach "$(cut -d ' ' -f 1 "$record")"; fi
   done
   awk -v top=$run/export/ 'index($5, top) == 1 { print $5 }' /proc/self/mountinfo | xargs -r umount --lazy
+  share_kill_sftp_mounts slurm-shares.service
   unit_end_processes slurm-shares.service
   # During a reboot, clients have to wait instead of being refused.
   [ "$(systemctl is-system-running)" != stopping ] || return 0

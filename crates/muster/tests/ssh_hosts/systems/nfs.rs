@@ -65,6 +65,23 @@ fn a_client_whose_server_hangs_names_it_and_recovers() {
 
 #[test]
 #[ignore = "soak systems"]
+fn the_program_of_a_former_mount_does_not_unmount_the_next_one() {
+    let lab = server_and_client();
+    let client = |script: &str| lab.hosts.run("a2", script);
+    let former = client(MOUNT_PROCESS);
+    let former = former.trim();
+
+    // A job keeps the mount in use, and its program ends late, as when it waits for a server that has moved.
+    client("systemd-run --unit job --property Type=exec --working-directory /home/shared sleep infinity");
+    client(&format!("kill -STOP {former}; rm /run/nfs-share/settings.sha256; systemctl restart nfs-share"));
+    let mounts = "grep ' /home/shared ' /proc/self/mountinfo";
+    let next = client(mounts);
+    client(&format!("kill -CONT {former}; while [ -e /proc/{former} ]; do sleep 0.1; done"));
+    assert_eq!(client(mounts), next);
+}
+
+#[test]
+#[ignore = "soak systems"]
 fn a_client_leaves_without_a_loss_of_data() {
     let lab = server_and_client();
     let file = fs_err::read_to_string(lab.sandbox.work().join("cluster.yaml")).unwrap();
