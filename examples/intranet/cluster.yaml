@@ -114,3 +114,22 @@ groups:
 
     health:
       command: "curl --fail --header 'Host: booking.{{ vars.domain }}' http://127.0.0.1/api/"
+
+profiles:
+  # With `--profile backups`, each host sends its data to a file server every night. Write your own server and password file.
+  backups:
+    secrets: { vault: "file:backup-password" }
+    backup: { to: "sftp://nas.institute.example/intranet", password: vault, at: "03:00", keep: { daily: 14, monthly: 6 } }
+    groups:
+      web:
+        files:
+          /usr/local/sbin/postgresql-dump: { source: postgresql-dump.sh, mode: "0755" }
+        data:
+          sites: { paths: /srv/sites, units: nginx }
+          # A copy of the files of a running database is not consistent.
+          bookings:
+            paths: /var/lib/postgresql
+            units: [postgresql@15-main, booking]
+            save: /usr/local/sbin/postgresql-dump save booking
+            load: systemctl stop booking && /usr/local/sbin/postgresql-dump load booking && systemctl start booking
+            verify: /usr/local/sbin/postgresql-dump verify booking

@@ -31,11 +31,13 @@ roles:
         find: |
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done
+        no_backup: waiting tasks cannot be copied while the broker runs
       results:
         paths: /var/lib/redis
         find: |
           sed -n '\|^dir /var/lib/redis/*$|d; s/^dir /the folder of Redis, /p' /etc/redis/redis.conf 2>/dev/null || true
           redis-cli info keyspace 2>/dev/null | sed -n 's/^\(db[0-9]*\):.*/the database \1 of Redis/p; s/^NOAUTH.*/a Redis with a password/p'
+        no_backup: results would not match the tasks after a restore, so clients have to store those that they need
     check: { source: check.sh }
     starts: [epmd.socket, epmd, rabbitmq-server, redis-server]
     packages: [rabbitmq-server, redis-server]

@@ -26,7 +26,9 @@ roles:
   storage:
     description: an independent server of S3 and Swift on port 80, with one copy of its data in /srv/objects
     data:
-      objects: { paths: [/srv/objects, /etc/swift/object.ring.gz] }
+      objects:
+        paths: [/srv/objects, /etc/swift/object.ring.gz]
+        no_backup: the databases of a running Swift cannot be copied consistently, so copy the buckets with a client of S3
     check: { source: check.sh }
     starts: [memcached]
     packages: [python3-swift, memcached]

@@ -29,7 +29,16 @@ roles:
   server:
     description: the web interface, the database, the data and the task queue
     data:
-      histories: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
+      histories:
+        <<: &dumped
+          paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml]
+          save: /etc/galaxy/dump save {{ let.database }}
+          load: /etc/galaxy/dump load {{ let.database }}
+          verify: /etc/galaxy/dump verify {{ let.database }}
+          secrets: [password, id_secret]
+        copy: [/srv/galaxy/shared, /var/lib/galaxy/config]
+        # Galaxy refuses to start with datasets and an empty database.
+        live: true
     vars:
       version: &version
         type: text
@@ -55,6 +64,8 @@ roles:
           retries: { type: number, default: 2, min: 0, max: 100 }
           retry_codes: { type: list, items: { type: number, min: 1, max: 255 }, default: [125, 137], help: the exit codes after which a job runs again }
           network: { type: text, default: none, pattern: "[A-Za-z0-9_.-]+", help: "the network of the containers, such as `bridge`" }
+    let: &let
+      database: "{{ 'postgresql' if vars.postgresql else 'sqlite' }}"
     starts: "{{ ['postgresql'] if vars.postgresql else [] }}"
     packages: &packages
       '{{ ["python-is-python3", "git", "bzip2", system.libmagic, "netbase", "openssh-server"] + (["postgresql"] if vars.postgresql else []) }}'
@@ -69,6 +80,7 @@ roles:
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_runner.py: { source: runner.py }
       /etc/galaxy/create-admin: { source: create_admin.py, mode: "0755" }
+      /etc/galaxy/dump: { source: dump.sh, mode: "0755" }
       /etc/galaxy/sshd_config: { source: sshd_config }
       /etc/galaxy/host_key: { template: host_key.j2, mode: "0600", needed_by_data: false }
       /etc/galaxy/authorized_keys: { template: authorized_keys.j2 }
@@ -85,6 +97,7 @@ roles:
       postgresql:
         when: postgresql
         files:
+          /etc/galaxy/postgresql-dump: { source: postgresql-dump.sh, mode: "0755" }
           /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
           /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
           /usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf: { source: postgresql.conf }
@@ -162,13 +175,14 @@ roles:
     optional: true
     needs: [server]
     data:
-      workflows: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
+      workflows: *dumped
     vars:
       version: *version
       migrate: *migrate
       admin: *admin
       postgresql: *postgresql
       prefix: { type: text, default: /galaxy, pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in the proxy }
+    let: *let
     starts: "{{ ['postgresql'] if vars.postgresql else [] }}"
     packages: *packages
     pip: *pip
@@ -179,6 +193,7 @@ roles:
       /etc/galaxy/galaxy.yml: { template: editor.yml.j2, mode: "0640", owner: "root:galaxy" }
       /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
+      /etc/galaxy/dump: { source: dump.sh, mode: "0755" }
       /etc/galaxy/python/muster_editor.py: { source: editor.py }
       /etc/galaxy/client_key: { template: client_key.j2, mode: "0600" }
       /etc/galaxy/known_hosts: { template: known_hosts.j2 }
@@ -188,6 +203,7 @@ roles:
       postgresql:
         when: postgresql
         files:
+          /etc/galaxy/postgresql-dump: { source: postgresql-dump.sh, mode: "0755" }
           /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
           /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
           /usr/local/lib/systemd/system/postgresql@.service.d/10-muster-restart.conf: { source: postgresql.conf }
@@ -220,6 +236,10 @@ test:
     - { on: galaxy-1, command: "galaxy-run count_lines $(cat /root/uploaded) | grep '^3 lines, counted on worker-'", timeout: 5m }
     - { on: galaxy-1, command: "test $(galaxy-queue task workers | grep -c ' worker-') = $(($(echo $MUSTER_NODES | wc -w) - 1))", timeout: 2m }
   load: { on: galaxy-1, command: "galaxy-run count_lines $(cat /root/uploaded) | grep '^3 lines'", timeout: 5m }
+  backup:
+    # The restored machine lacks /root/uploaded.
+    write: { on: galaxy-1, command: cp /root/uploaded /srv/galaxy/shared/uploaded }
+    verify: { on: galaxy-1, command: cp /srv/galaxy/shared/uploaded /root/uploaded }
   edits:
     - vars: { admin: second@example.org }
       interrupts: true # Galaxy restarts

@@ -26,6 +26,11 @@ data:
         [ ! -e "$folder/grastate.dat" ] || echo "the membership of a Galera cluster"
       done
       mariadb -Nse "SELECT DISTINCT CONCAT('the account ', user) FROM mysql.user WHERE user NOT IN ('', 'root', 'mysql', 'mariadb.sys', 'PUBLIC', 'debian-sys-maint')" 2>/dev/null || true
+    save: /etc/mysql/galera-dump save
+    load: /etc/mysql/galera-dump load && mariadb < /etc/mysql/database.sql
+    verify: /etc/mysql/galera-dump verify
+    identity: mariadb -Nse 'SHOW STATUS LIKE "wsrep_cluster_state_uuid"' | cut -f 2 | grep '[1-9a-f]'
+    secrets: [password, ca]
 
 one_at_a_time: true
 check: { source: check.sh }
@@ -43,6 +48,7 @@ files:
   /etc/mysql/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:mysql", needed_by_data: false }
   /etc/mysql/database.sql: { template: database.sql.j2, mode: "0600" }
   /etc/mysql/galera-bootstrap: { template: bootstrap.sh.j2, mode: "0755" }
+  /etc/mysql/galera-dump: { source: dump.sh, mode: "0755" }
   /etc/mysql/galera-quorum: { source: quorum.sh, mode: "0755" }
   /etc/systemd/system/mariadb.service.d/galera.conf: { source: unit.conf }
 
@@ -92,6 +98,39 @@ test:
       export MYSQL_PWD=$(sed -n "s/^ALTER.* BY '\(.*\)';/\1/p" /etc/mysql/database.sql)
       for host in db-1 db-2; do mariadb -h $host -u app app -e 'INSERT INTO t (v) VALUES ("load")' && exit; done
       exit 1
+  backup:
+    write:
+      on: db-1
+      command: |
+        mariadb <<'END'
+        CREATE OR REPLACE DATABASE `the bank`; USE `the bank`;
+        CREATE TABLE debit (id INT PRIMARY KEY, amount INT) SELECT 1 AS id, 0 AS amount;
+        CREATE TABLE files (id INT PRIMARY KEY, content LONGBLOB) SELECT 1 AS id, REPEAT(x'00ff', 5000000) AS content;
+        CREATE TABLE credit (id INT PRIMARY KEY, amount INT) SELECT 1 AS id, 0 AS amount;
+        CREATE TABLE dropped (id INT PRIMARY KEY);
+        CREATE VIEW balance AS SELECT debit.amount + credit.amount AS total FROM debit, credit;
+        CREATE OR REPLACE ROLE reader; GRANT SELECT ON balance TO reader; GRANT SELECT ON dropped TO reader; DROP TABLE dropped;
+        CREATE OR REPLACE USER clerk IDENTIFIED BY 'ledger'; GRANT reader TO clerk; SET DEFAULT ROLE reader FOR clerk;
+        CREATE OR REPLACE USER guest;
+        END
+    # The two tables agree only in a dump of one moment.
+    load:
+      on: db-1
+      command: |
+        yes 'BEGIN; UPDATE debit SET amount = amount - 1; UPDATE credit SET amount = amount + 1; COMMIT; DO SLEEP(0.02);' |
+          head -n 200 | mariadb 'the bank'
+    verify:
+      on: "@db"
+      command: |
+        MYSQL_PWD=ledger mariadb -h "$(hostname)" -u clerk 'the bank' -Nse 'SELECT total FROM balance' | grep -x 0
+        mariadb 'the bank' -Nse "SELECT content = REPEAT(x'00ff', 5000000) FROM files" | grep -x 1
+        test -z "$(mariadb -Nse "SHOW DATABASES LIKE 'later'")"
+        # Either the account from before the change, or the one from after it.
+        users=$(mariadb -Nse "SELECT user FROM mysql.user WHERE user IN ('guest', 'later')")
+        if [ -e /root/changed ]; then test "$users" = later; else test "$users" = guest; fi
+    change:
+      - { on: db-2, command: "mariadb -e 'CREATE DATABASE later; CREATE USER later; DROP USER guest; DELETE FROM app.t'" }
+      - { on: "@db", command: touch /root/changed }
   edits:
     - vars: { database: shop }
       verify: { on: "@db", command: "mariadb shop -e 'SELECT 1'" }

@@ -54,7 +54,17 @@ roles:
   server:
     description: stores a copy in /srv/gluster, and mounts the folder
     data:
-      files: { kind: replicated, paths: [/srv/gluster/brick, /var/lib/glusterd/vols, /var/lib/glusterd/peers] }
+      files:
+        kind: replicated
+        paths: [/srv/gluster/brick, /var/lib/glusterd/vols, /var/lib/glusterd/peers]
+        # A single brick may lack changes, and must not be written directly.
+        copy: "{{ vars.mount_point }}"
+        live: true
+        owners: numbers
+        identity: |
+          findmnt --types fuse.glusterfs {{ vars.mount_point }} > /dev/null && timeout 30 ls {{ vars.mount_point }} > /dev/null ||
+            { echo "{{ vars.mount_point }} is not mounted, or does not answer" >&2; exit 1; }
+          sed -n 's/^volume-id=//p' /var/lib/glusterd/vols/shared/info | grep .
     one_at_a_time: true
     packages: [glusterfs-server]
     internal_ports: [24007]
@@ -106,6 +116,10 @@ test:
     # Each server has its own copy, also of what was written while it was down.
     - { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && test $(gluster-pool copies | grep -c ' online 0$') = $(gluster-pool copies | wc -l)", timeout: 3m }
   load: { on: client-1, command: date >> $(findmnt -nt fuse.glusterfs -o target)/a/load }
+  backup:
+    write: { on: client-1, command: "install -o 2001 -g 3001 -m 640 /etc/os-release /shared/a/report" }
+    verify: { on: "@client,@store", command: "stat -c '%u %g %a' /shared/a/report | grep -x '2001 3001 640' && test ! -e /shared/later" }
+    change: { on: client-1, command: "rm -f /shared/a/report; echo changed | tee /shared/a/b/kept > /shared/later" }
   edits:
     - vars: { mount_point: /srv/other }
       interrupts: true

@@ -2,6 +2,7 @@
 # Saves and restores all objects of Kubernetes, as a snapshot of etcd.
 #   save > FILE       writes a backup
 #   restore < FILE    on all control nodes; then stop and start the cluster
+# The commands that end in `-folder`, and `identity`, are for the key `backup` of the cluster file.
 set -euo pipefail
 umask 077
 cd /etc/kubernetes
@@ -40,7 +41,8 @@ daily() {
   printf '%s\n' $backups/20*.db | head -n "-$keep" | xargs -r rm
 }
 
-restore() {
+# The arguments are options for etcdutl.
+replace_data() {
   local name=$node url=https://$address:2380 previous
   make_work_folder
   cat > "$work/snapshot"
@@ -49,7 +51,7 @@ restore() {
     members=$name=$url
   fi
   # This checks the hash of the snapshot. With another token, members that were not restored cannot take part.
-  if ! $tool etcdutl snapshot restore "$work/snapshot" --data-dir "$work/data" --name "$name" --initial-cluster "$members" \
+  if ! $tool etcdutl snapshot restore "$work/snapshot" "$@" --data-dir "$work/data" --name "$name" --initial-cluster "$members" \
     --initial-advertise-peer-urls "$url" --initial-cluster-token "$(sha256sum < "$work/snapshot" | cut -c-32)" > "$work/log" 2>&1; then
     echo "nothing was changed, since this is not a complete backup: $(tail -n 1 "$work/log")" >&2
     exit 1
@@ -67,7 +69,49 @@ restore() {
   [ ! -e /var/lib/etcd/member ] || mv /var/lib/etcd/member "$previous"
   mv "$work/data/member" /var/lib/etcd/
   sync -f /var/lib/etcd
-  echo "Restored; the previous data is in $previous. Now run: muster stop && muster start"
+  echo "Restored; the previous data is in $previous."
+}
+
+restore() {
+  replace_data
+  systemctl enable --quiet kubernetes-restored
+  echo "Now run: muster stop && muster start"
+}
+
+save_folder() { save > "$MUSTER_BACKUP_FOLDER/etcd.db"; }
+
+# Muster loads on one control node. Others would keep their newer objects, and outvote it.
+load_folder() {
+  if [ ! -e restored ] && [ "$($tool etcdctl member list | wc -l)" != 1 ]; then
+    echo "nothing was changed, since several control nodes run; give this restore up with \`muster up --allow-destroy $node\`," \
+      "and follow \"Backup and restore\" in the guide to Kubernetes" >&2
+    exit 1
+  fi
+  members=$node=https://$address:2380 is_first=true nodes="$nodes $node"
+  # With a much higher revision, all programs read their objects again, so that the workers need no restart.
+  if [[ $($tool etcdutl snapshot restore --help) == *--bump-revision* ]]; then
+    replace_data --bump-revision 1000000000 --mark-compacted < "$MUSTER_BACKUP_FOLDER/etcd.db"
+  else
+    replace_data < "$MUSTER_BACKUP_FOLDER/etcd.db"
+    mkdir -p "${warning%/*}"
+    printf '%s\n' "with this version of etcd, nodes may remember objects from before the restore" \
+      "run \`muster stop && muster start\`" > "${warning%/*}/kubernetes-restore"
+  fi
+  # The API server has a cache, and the controllers have plans for the replaced objects.
+  ctr --namespace k8s.io containers list --quiet 'labels."io.kubernetes.container.name"~="^kube-(apiserver|controller-manager|scheduler)$"' |
+    while read -r container; do ctr --namespace k8s.io tasks kill --signal SIGKILL "$container" 2>/dev/null || true; done
+  if $is_replicated; then
+    systemctl start kubernetes-member
+  elif [ -n "$folder" ]; then
+    systemctl start kubernetes-etcd
+  fi
+  systemctl start kubelet
+  adapt
+}
+
+# This checks the hash of the snapshot, and opens its database.
+verify_folder() {
+  $tool etcdutl snapshot restore "$MUSTER_BACKUP_FOLDER/etcd.db" --data-dir "$MUSTER_SCRATCH/data"
 }
 
 # At the next boot. The backup may come from a cluster with other nodes and keys.
@@ -92,5 +136,7 @@ adapt() {
 
 case ${1-} in
   save | daily | restore | adapt) "$1" ;;
+  save-folder | load-folder | verify-folder) "${1/-/_}" ;;
+  identity) kubectl --request-timeout=30s get namespace kube-system --output 'jsonpath={.metadata.uid}{"\n"}' ;;
   *) sed -n 's/^#   //p' "$0" >&2; exit 64 ;;
 esac

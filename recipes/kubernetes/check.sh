@@ -25,6 +25,6 @@ if [ "$(programs "$MUSTER_OLD")" != "$(programs "$MUSTER_NEW")" ]; then
 fi
 
 backups() { sed -n 's/^keep=//p' "$1/files/etc/kubernetes/backup-settings" 2>/dev/null; }
-if old=$(backups "$MUSTER_OLD") && new=$(backups "$MUSTER_NEW") && [ "$new" -lt "$old" ]; then
+if old=$(backups "$MUSTER_OLD") && new=$(backups "$MUSTER_NEW") && [ "$new" -gt 0 ] && [ "$new" -lt "$old" ]; then
   echo "loses_data: the next backup deletes all but the newest $new"
 fi

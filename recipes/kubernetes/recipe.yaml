@@ -92,7 +92,13 @@ roles:
             values: { type: mapping, default: {} }
             state: { type: text, default: present, choices: [present, absent] }
     data:
-      objects: { kind: replicated, paths: /var/lib/etcd }
+      objects:
+        kind: replicated
+        paths: /var/lib/etcd
+        save: /usr/local/sbin/kubernetes-backup save-folder
+        load: /usr/local/sbin/kubernetes-backup load-folder
+        verify: /usr/local/sbin/kubernetes-backup verify-folder
+        identity: /usr/local/sbin/kubernetes-backup identity
     one_at_a_time: true
     packages: [openssl]
     check: { source: check.sh }
@@ -102,6 +108,10 @@ roles:
     files:
       /etc/kubernetes/init.yaml: { template: init.yaml.j2, mode: "0600" }
       /usr/local/lib/kubernetes/init: { source: init.sh, mode: "0755" }
+      /etc/kubernetes/backup-settings: { template: backup-settings.j2 }
+      /etc/systemd/system/kubernetes-restored.service: { source: restored.service }
+      /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755" }
+      /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755" }
     features:
       own_programs:
         when: folder
@@ -126,12 +136,8 @@ roles:
       backups:
         when: backups
         files:
-          /etc/kubernetes/backup-settings: { template: backup-settings.j2 }
           /etc/systemd/system/kubernetes-backup.service: { source: backup.service }
           /etc/systemd/system/kubernetes-backup.timer: { source: backup.timer }
-          /etc/systemd/system/kubernetes-restored.service: { source: restored.service }
-          /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755" }
-          /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755" }
         units:
           kubernetes-backup.timer: { before: systemctl enable --quiet kubernetes-restored }
       charts:
@@ -167,9 +173,7 @@ roles:
     cluster_health:
       command: |
         export KUBECONFIG=/etc/kubernetes/admin.conf
-        {% if vars.backups %}
         [ ! -e /etc/kubernetes/restored ] || { echo "the restore is not finished; it needs a stop and a start of the cluster"; exit 1; }
-        {% endif %}
         kubectl --namespace kube-system rollout status --timeout=5s deployment/coredns || exit
         ready=$(kubectl get nodes | grep -cw Ready) all={{ (role_nodes("control") + role_nodes("worker")) | length }}
         {% if vars.charts %}

@@ -20,6 +20,7 @@ roles:
     vars:
       logs_size_mb: { type: number, default: 4096, min: 64, help: space for all journals; the node with the most loses its oldest entries }
     data:
+      # A copy of a journal that is being written can be read, as after a power cut.
       journals: { paths: /var/log/muster-logs }
     check: { source: check.sh }
     packages: [socat, systemd-journal-remote]

@@ -37,6 +37,7 @@ roles:
       measurements:
         paths: /var/lib/prometheus/metrics2
         find: sed -n 's/^ARGS=.*--storage.tsdb.path[= ]\([^ "]*\).*/\1/p' /etc/default/prometheus 2>/dev/null || true
+        no_backup: a copy of a running Prometheus is not consistent, and its interface for snapshots is off
     vars:
       interval: &interval { type: text, default: 15s, pattern: "[0-9]+[sm]", help: time between two measurements }
       retention: { type: text, default: 15d, pattern: "[0-9]+[hdwy]", help: how long measurements are kept }
@@ -162,7 +163,9 @@ roles:
       interval: *interval
       grafana_url: *url
     data:
-      dashboards: { paths: /var/lib/grafana/grafana.db }
+      dashboards:
+        paths: /var/lib/grafana/grafana.db
+        no_backup: a copy of the database of a running Grafana is not consistent, so export the dashboards that you have made
     packages: "{{ [] if system.is_debian else ['grafana'] }}"
     repositories:
       grafana:

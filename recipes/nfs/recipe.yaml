@@ -43,7 +43,8 @@ roles:
   server:
     description: stores the folder in /srv/nfs/share, and exports it to the current clients
     data:
-      share: { paths: /srv/nfs/share }
+      # Its files belong to the accounts of the clients.
+      share: { paths: /srv/nfs/share, owners: numbers }
       exports:
         kind: disposable
         find: grep -lsE '^\s*(EXPORT\b|%include|/)' /etc/ganesha/ganesha.conf /etc/exports /etc/exports.d/*.exports | sed 's/^/the exports in /'
@@ -116,6 +117,10 @@ test:
       file=$(ls /shared/kept /srv/other/kept | grep .).open
       systemd-run --collect --unit=test-work sh -c "while date && test -e $file; do sleep 0.2; done > $file"
   work_verify: { on: client-1, timeout: 20s, command: sleep 2 && systemctl is-active test-work && systemctl stop test-work }
+  backup:
+    write: { on: client-1, command: "install -D -o 2001 -g 3001 -m 640 /etc/os-release /shared/lab/report" }
+    verify: { on: "@client", command: "stat -c '%u %g %a' /shared/lab/report | grep -x '2001 3001 640' && test ! -e /shared/later" }
+    change: { on: client-1, command: "rm -rf /shared/lab; echo changed | tee /shared/kept > /shared/later" }
   edits:
     - vars: { mount_point: /srv/other, protocol: sftp }
       interrupts: true

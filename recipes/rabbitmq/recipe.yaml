@@ -23,6 +23,7 @@ roles:
         find: |
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done
+        no_backup: messages cannot be copied while the broker runs, and `rabbitmqctl export_definitions` saves only users and queues
     one_at_a_time: true
     check: { source: check.sh }
     starts: [epmd.socket, epmd, rabbitmq-server]

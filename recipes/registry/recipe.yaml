@@ -28,6 +28,12 @@ roles:
         paths: [/var/lib/docker-registry, /etc/docker/registry/htpasswd]
         find: |
           sed -n 's/^ *rootdirectory: *//p' /etc/docker/registry/config.yml 2>/dev/null | grep -vx /var/lib/docker-registry || true
+        save: /usr/local/sbin/registry-index save
+        copy: /var/lib/docker-registry
+        exclude: ["/var/lib/docker-registry/docker/registry/v2/repositories*"]
+        load: /usr/local/sbin/registry-index load
+        verify: /usr/local/sbin/registry-index verify
+        secrets: [password, ca]
     packages: [docker-registry, apache2-utils]
     ports: ["{{ vars.port }}"]
     files:
@@ -36,6 +42,7 @@ roles:
       /etc/docker/registry/node.key:
         { template: node.key.j2, mode: "0640", owner: "root:docker-registry", needed_by_data: false }
       /etc/docker/registry/password: { template: password.j2, mode: "0600", needed_by_data: false }
+      /usr/local/sbin/registry-index: { source: index.sh, mode: "0755" }
       /usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf: { source: built-in/nfs/restart.conf }
     reload:
       - { name: registry-crashes, files: [/usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
@@ -115,6 +122,26 @@ test:
   load:
     on: client-1
     command: skopeo inspect docker://$(cut -d '"' -f 4 /root/.docker/config.json)/kept:1
+  backup:
+    write: &push
+      on: client-1
+      command: |
+        for _ in 1 2 3 4 5; do
+          head -c 100000 /dev/urandom > /tmp/content
+          tar -C /tmp -cf /tmp/busy.tar content
+          skopeo copy tarball:/tmp/busy.tar docker://registry-1:5000/lab/busy:latest
+        done
+    load: *push
+    verify:
+      on: client-2
+      command: |
+        skopeo copy docker://registry-1:5000/lab/busy:latest dir:/tmp/busy
+        ! skopeo inspect docker://registry-1:5000/later:1
+    change:
+      on: client-1
+      command: |
+        skopeo copy docker://registry-1:5000/kept:1 docker://registry-1:5000/later:1
+        skopeo delete docker://registry-1:5000/kept:1
   edits:
     - vars: { cleanup: "Sun 03:00" }
       verify: { on: registry-1, command: systemctl is-active registry-cleanup.timer }

@@ -431,12 +431,20 @@ roles:
   head:
     description: slurmctld, and slurmdbd on MariaDB
     data:
-      jobs: { paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld], units: slurmctld }
+      jobs:
+        paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld]
+        units: slurmctld
+        save: slurm-state save-jobs
+        load: slurm-state load-jobs
+        verify: slurm-state verify-jobs
+        may_shrink: true
+        no_backup: "{{ 'the queue is in `state_folder`, and is saved only with that shared folder' if vars.state_folder }}"
       # What an existing host has in them is shared as it is.
       shared-folders: &served
         find: "true"
         folders: "{{ let.own_folders if let.is_server else [] }}"
         units: "{{ ['slurm-shares'] + (['nfs-server'] if let.serves_nfs else []) }}"
+        no_backup: "{{ 'the cluster serves no folder, so the homes are on each node or on another server' if let.is_server and not let.own_folders }}"
       accounting:
         folders: /var/lib/mysql
         units: [mariadb, slurmdbd]
@@ -449,6 +457,9 @@ roles:
             [ ! -e "$folder/grastate.dat" ] || echo "the membership of a Galera cluster"
           done
           mariadb -Nse "SELECT DISTINCT CONCAT('the account ', user) FROM mysql.user WHERE user = 'slurm'" 2>/dev/null || true
+        save: slurm-state save-accounting
+        load: slurm-state load-accounting
+        verify: slurm-state verify-accounting
     secrets:
       database_password: { bytes: 24, as: text, help: password of slurmdbd for MariaDB }
     packages: "{{ system.head + (system.compilers if vars.mpi else []) }}"
@@ -469,6 +480,7 @@ roles:
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
       /usr/local/lib/slurm/check-head.sh: { source: lib/check-head.sh }
+      /usr/local/lib/slurm/dump: { source: built-in/galera/dump.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-accounts: { source: bin/slurm-accounts.sh, mode: "0755" }
@@ -621,6 +633,34 @@ test:
       scancel --batch --signal=USR1 "$first"
       while squeue -h -j "$first,$second" -o %r | grep -qv NeverSatisfied; do sleep 1; done
       squeue -h -t all -j "$first,$second" -o %T | xargs | grep -x 'COMPLETED COMPLETED'
+  backup:
+    write:
+      on: login-1
+      command: |
+        cd /home/student
+        runuser -u student -- srun --job-name=finished --mem=50 sh -c 'echo stored > result'
+        runuser -u student -- sbatch --job-name=waiting --begin=now+1day --mem=50 --wrap true
+        runuser -u student -- sbatch --job-name=running --mem=50 --wrap 'date >> starts; sleep 1d'
+    # Some of these end between the dump of the accounting and the copy of the queue.
+    load: { on: login-1, command: "cd /home/student && runuser -u student -- srun --mem=50 sh -c 'date >> dates; sleep 4'" }
+    verify:
+      - on: "@login,@compute"
+        command: cd /home/student && grep -x stored result && stat -c %U result | grep -x student && test ! -e later
+      # The job that was running is still in the queue, and has not started again.
+      - { on: head-1, command: "squeue -h --name=running | grep . && wc -l < /home/student/starts | grep -x 1" }
+      - on: head-1
+        command: |
+          sacct -nPX -u student -S now-1day -o jobname,state | grep -x 'finished|COMPLETED'
+          squeue -h -u student -o '%j %T' | grep -x 'waiting PENDING'
+          test -z "$(sacct -nPX -a -S now-1day --name=later)"
+          test "$(sacct -nPX -a --state=RUNNING -o jobid)" = "$(squeue -h -t RUNNING -o %i)"
+    change:
+      - on: login-1
+        command: |
+          cd /home/student
+          scancel --name=waiting
+          runuser -u student -- srun --job-name=later --mem=50 sh -c 'rm -f result; touch later'
+      - { on: head-1, command: "sacct -nPX -a -S now-1day --name=later | grep COMPLETED" }
   edits:
     - name: people
       vars:

@@ -2,12 +2,14 @@
 # Saves and restores the services, networks, secrets and keys of the swarm.
 #   save > FILE       writes a backup
 #   restore < FILE    on all managers; then run `muster up`
+# The commands that end in `-folder`, and `identity`, are for the key `backup` of the cluster file.
 set -euo pipefail
 umask 077
 keep='' address='' url_host='' managers=''
 # shellcheck source=/dev/null
 . /etc/docker/swarm-backup-settings
 data=/var/lib/docker backups=/var/backups/swarm warning=/run/muster/warnings/swarm-backup
+compression=--gzip
 
 signal_docker() { kill "-$1" "$(cat /run/docker.pid)"; }
 
@@ -20,7 +22,7 @@ save() {
   signal_docker STOP
   cp -a $data/swarm "$work"
   signal_docker CONT
-  tar -C "$work" --sparse -cz swarm
+  tar -C "$work" --sparse $compression -c swarm
 }
 
 daily() {
@@ -42,12 +44,12 @@ restore() {
   local previous attempt saved founder is_founder=false
   work=$(mktemp -d -p $data)
   trap 'rm -rf "$work"' EXIT
-  if ! tar -C "$work" -xz || [ ! -d "$work/swarm/raft" ]; then
+  if ! tar -C "$work" $compression -x || [ ! -d "$work/swarm/raft" ]; then
     echo "nothing was changed, since this is not a complete backup" >&2
     exit 1
   fi
   # Docker keeps the address of the manager that made the backup. Another manager with that address would get the founder's messages.
-  saved=$(sed -n 's/.*"AdvertiseAddr":"\([^"]*\):2377".*/\1/p' "$work/swarm/docker-state.json")
+  saved=$(advertised_address < "$work/swarm/docker-state.json")
   if [[ " $managers " == *" $saved "* ]]; then
     founder=$saved
   elif [[ $managers == *" "* ]]; then
@@ -92,6 +94,37 @@ restore() {
   fi
 }
 
+save_folder() {
+  compression=--no-auto-compress
+  save > "$MUSTER_BACKUP_FOLDER/swarm.tar"
+}
+
+# Muster loads on one manager. Others would keep their newer state, and outvote it.
+load_folder() {
+  local saved
+  compression=--no-auto-compress
+  saved=$(tar -xOf "$MUSTER_BACKUP_FOLDER/swarm.tar" swarm/docker-state.json | advertised_address)
+  if [ "$saved" != "$url_host" ] || { [ ! -e $data/swarm-restored ] && [ "$(docker info --format '{{.Swarm.Managers}}')" != 1 ]; }; then
+    echo "nothing was changed, since this backup needs a single manager with the address $saved; give this restore up with" \
+      "\`muster up --allow-destroy NODE\`, and follow \"Backup and restore\" in the guide to Swarm" >&2
+    exit 1
+  fi
+  managers=$url_host
+  restore < "$MUSTER_BACKUP_FOLDER/swarm.tar"
+}
+
+# Only a running Docker can decrypt the log, so this checks the parts that it needs for that.
+verify_folder() {
+  local part
+  cd "$MUSTER_SCRATCH"
+  tar -xf "$MUSTER_BACKUP_FOLDER/swarm.tar"
+  for part in swarm/{docker-state.json,certificates/swarm-{root-ca.crt,node.crt,node.key},raft/wal-v3-encrypted/*.wal}; do
+    [ -s "$part" ] || { echo "the backup lacks $part" >&2; exit 1; }
+  done
+}
+
+advertised_address() { sed -n 's/.*"AdvertiseAddr":"\([^"]*\):2377".*/\1/p'; }
+
 # Sends this manager's connections for the address $1 to the founder at $2, until no manager is known by that address.
 redirect() {
   local list
@@ -121,6 +154,8 @@ merge_nodes() {
 
 case ${1-} in
   save | daily | restore) "$1" ;;
+  save-folder | load-folder | verify-folder) "${1/-/_}" ;;
+  identity) docker info --format '{{.Swarm.Cluster.ID}}' | grep . ;;
   redirect) "$@" ;;
   merge-nodes) merge_nodes ;;
   *) sed -n 's/^#   //p' "$0" >&2; exit 64 ;;

@@ -8,6 +8,6 @@ if ! grep -qsF " $subnets" "$MUSTER_OLD/files/etc/docker/swarm-init" && ! docker
 fi
 
 backups() { sed -n 's/^keep=//p' "$1/files/etc/docker/swarm-backup-settings" 2>/dev/null; }
-if old=$(backups "$MUSTER_OLD") && new=$(backups "$MUSTER_NEW") && [ "$new" -lt "$old" ]; then
+if old=$(backups "$MUSTER_OLD") && new=$(backups "$MUSTER_NEW") && [ "$new" -gt 0 ] && [ "$new" -lt "$old" ]; then
   echo "loses_data: the next backup deletes all but the newest $new"
 fi

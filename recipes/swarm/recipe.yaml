@@ -43,7 +43,15 @@ roles:
   manager:
     description: stores the services and schedules their tasks
     data:
-      services: { kind: replicated, paths: /var/lib/docker/swarm }
+      services:
+        kind: replicated
+        paths: /var/lib/docker/swarm
+        save: /usr/local/sbin/swarm-backup save-folder
+        load: /usr/local/sbin/swarm-backup load-folder
+        verify: /usr/local/sbin/swarm-backup verify-folder
+        identity: /usr/local/sbin/swarm-backup identity
+        # Docker compacts its log.
+        may_shrink: true
     one_at_a_time: true
     vars:
       subnets: { type: text, default: 172.30.0.0/16, pattern: "[0-9.]+/[0-9]+", help: addresses of overlay networks }
@@ -52,6 +60,8 @@ roles:
     internal_ports: [2377]
     files:
       /etc/docker/swarm-init: { template: init.sh.j2, mode: "0755" }
+      /etc/docker/swarm-backup-settings: { template: backup-settings.j2 }
+      /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755" }
     features:
       tokens:
         when: replicated
@@ -63,10 +73,8 @@ roles:
       backups:
         when: backups
         files:
-          /etc/docker/swarm-backup-settings: { template: backup-settings.j2 }
           /etc/systemd/system/swarm-backup.service: { source: backup.service }
           /etc/systemd/system/swarm-backup.timer: { source: backup.timer }
-          /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755" }
         units:
           swarm-backup.timer:
     reload:
@@ -74,7 +82,7 @@ roles:
         files: [/etc/systemd/system/swarm-token.service, /etc/docker/swarm-ca.crt, /etc/docker/swarm-node.pem]
         command: systemctl daemon-reload && systemctl enable --quiet swarm-token && systemctl restart swarm-token
       - { name: swarm, files: [/etc/docker/swarm-init], command: /etc/docker/swarm-init }
-      - { name: swarm-backup, files: [/etc/systemd/system/swarm-backup.timer], command: rm -f /var/lib/docker/swarm-restored }
+      - { name: swarm-backup, files: [/usr/local/sbin/swarm-backup], command: rm -f /var/lib/docker/swarm-restored }
     hooks:
       drain:
         on: manager
@@ -95,13 +103,11 @@ roles:
       token: { command: docker swarm join-token --quiet worker }
     health:
       # After a restore, `up` must publish the token again.
-      command: "{{ 'test ! -e /var/lib/docker/swarm-restored && ' if vars.backups else '' }}docker node inspect --pretty self"
+      command: test ! -e /var/lib/docker/swarm-restored && docker node inspect --pretty self
       timeout: 2m
     cluster_health:
       command: |
-        {% if vars.backups %}
-        /usr/local/sbin/swarm-backup merge-nodes || exit
-        {% endif %}
+        [ ! -e /usr/local/sbin/swarm-backup ] || /usr/local/sbin/swarm-backup merge-nodes || exit
         ready=$(docker node ls | grep -cw Ready) all={{ (role_nodes("manager") + role_nodes("worker")) | length }}
         echo "$ready of $all Swarm nodes"
         test "$ready" = $all

@@ -8,6 +8,7 @@ use muster_cluster::file::read::ReadOptions;
 use muster_cluster::run::apply::{ApplyOptions, Losses};
 use muster_console::values::parse_duration;
 use muster_engine::Drain;
+use muster_operations::lifecycle::restores::RestoreOptions;
 use muster_plan::Batch;
 use muster_types::{ClusterName, NodeName};
 
@@ -76,14 +77,49 @@ pub(crate) struct ApplyArgs {
     /// Change nothing unless the plan has this hash, as printed by `muster plan --json`
     #[arg(long, value_name = "HASH")]
     expect_plan: Option<String>,
+    /// Make no backup before steps that cannot be reverted
+    #[arg(long)]
+    no_backup: bool,
     #[command(flatten)]
     draining: DrainOptions,
 }
 
 impl ApplyArgs {
     pub(crate) fn options(self) -> ApplyOptions {
-        let Self { parallel, allow_destroy, expires, expect_plan, draining } = self;
-        ApplyOptions { parallel: usize::from(parallel), allow_destroy, expires, expect_plan, drain: draining.drain() }
+        let Self { parallel, allow_destroy, expires, expect_plan, no_backup, draining } = self;
+        ApplyOptions {
+            parallel: usize::from(parallel),
+            allow_destroy,
+            expires,
+            expect_plan,
+            skips_backup: no_backup,
+            drain: draining.drain(),
+        }
+    }
+}
+
+/// The options of `up` and `plan` for backups of data.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreArgs {
+    /// Restore the data of these nodes from its latest backup, or the last one up to a time in UTC: files-1, '*',
+    /// @db@2027-03-01T14:30
+    #[arg(long, value_name = "NODES[@TIME]")]
+    restore: Vec<String>,
+    /// Restore only this data, such as slurm/accounting; default: what is gone, or else all
+    #[arg(long, value_name = "DATA", requires = "restore")]
+    restore_data: Vec<String>,
+    /// Create the repositories for backups anew if the recorded ones are lost
+    #[arg(long, conflicts_with = "restore")]
+    new_repository: bool,
+}
+
+impl RestoreArgs {
+    pub(crate) fn options(&self) -> RestoreOptions {
+        RestoreOptions {
+            restore: self.restore.clone(),
+            data: self.restore_data.clone(),
+            new_repository: self.new_repository,
+        }
     }
 }
 

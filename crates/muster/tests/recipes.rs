@@ -4,6 +4,8 @@
 
 #[path = "recipes/administration.rs"]
 mod administration;
+#[path = "recipes/backup_scenario.rs"]
+mod backup_scenario;
 #[path = "recipes/catalogue.rs"]
 mod catalogue;
 #[path = "recipes/changes.rs"]

@@ -153,8 +153,20 @@ has_same_owner() {
   case " root $1$users" in *" $owner "*) ;; *) return 1 ;; esac
 }
 
+# A mount follows its folder when a restore moves that aside on the server. SFTP finds folders by their names instead.
+detach_replaced_homes() {
+  ! is_mounted "$run/sftp/:home" || return 0
+  for name in $(mounted_homes); do
+    # shellcheck disable=SC3013
+    if [ ! -e "$run/homes/$name" ] || [ "$homes/$name" -ef "/home/$name" ] || [ ! -d "$homes/$name" ]; then continue; fi
+    umount --lazy --no-canonicalize "/home/$name" || continue
+    if [ -s "$run/homes/$name" ]; then rmdir "/home/$name"; fi
+  done
+}
+
 attach_homes() {
   mkdir -p $run/homes "${warning%/*}"
+  detach_replaced_homes
   mounted=" $(mounted_homes | tr '\n' ' ')"
   for home in "$homes"/*; do
     name=${home##*/}

@@ -2,10 +2,11 @@
 # slurm-state save > FILE:               writes the accounting and the state of the jobs, while Slurm runs.
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
+# slurm-state save-PART | load-PART | verify-PART: the same for Muster's backups; PART is `accounting` or `jobs`.
 # slurm-state prepare:                   runs before each start of slurmctld.
 # slurm-state keep-partitions:           runs before each stop.
 set -eu
-roles='' slurm_user='' local_state='' state=''
+cluster='' roles='' slurm_user='' local_state='' state=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
@@ -19,18 +20,64 @@ work_folder() {
   trap 'rm -rf "$work"' EXIT
 }
 
+# copy_jobs FOLDER
+copy_jobs() {
+  # The controller writes its state at most five seconds after a change.
+  sleep 6
+  # A file may vanish during the copy, or be missing while the controller replaces it.
+  for try in 1 2 3 4 5; do
+    rm -rf "$1/jobs"
+    if cp -a "$state/." "$1/jobs" && ! lacks_state_file "$1/jobs"; then return; fi
+    sleep 1
+  done
+  fail "cannot copy $state in $try attempts"
+}
+
+lacks_state_file() {
+  for file in job_state node_state part_state; do
+    if [ -e "$state/$file" ] && [ ! -e "$1/$file" ]; then return 0; fi
+  done
+  return 1
+}
+
+# copy_lists FOLDER: saves what the cluster file has set in the accounting.
+copy_lists() {
+  for list in accounts limits.set; do cat /var/lib/slurm/$list > "$1/$list" 2> /dev/null || true; done
+}
+
+# All that the cluster file has set, then or now, is applied again, so that no user or right returns.
+apply_lists() {
+  (
+    flock 9
+    for list in accounts limits.set; do
+      cat "$1/$list" /var/lib/slurm/$list 2> /dev/null | sed '/^#/d; / blocked$/!s/ [^ ]*$/ restored/' | sort -u > /var/lib/slurm/merged
+      mv /var/lib/slurm/merged /var/lib/slurm/$list
+    done
+    rm -f /var/lib/slurm/limits.applied
+  ) 9> /run/slurm-limits.lock
+  slurm-limits
+}
+
+installed_release() { slurmctld -V | cut -d ' ' -f 2; }
+
+# require_release VERSION
+require_release() {
+  understands "$(installed_release)" "$1" ||
+    fail "Slurm $(installed_release) cannot read a state of $1; nothing was changed. See \"Upgrade Slurm\" in the manual"
+}
+
+# replace_jobs FOLDER
+replace_jobs() {
+  find "$state/" -mindepth 1 -delete
+  cp -a "$1/jobs/." "$state/"
+  chown -R "$slurm_user:" "$state/"
+}
+
 save() (
   work_folder
   mariadb-dump --single-transaction --routines --add-drop-database --databases slurm_acct_db > "$work/accounting.sql"
-  # The controller writes its state at most five seconds after a change.
-  sleep 6
-  # A file may vanish during the copy.
-  for try in 1 2 3 4 5; do
-    rm -rf "$work/jobs"
-    if cp -a "$state/." "$work/jobs"; then break; fi
-    [ $try -lt 5 ] || fail "cannot copy $state"
-  done
-  for list in accounts limits.set; do cat /var/lib/slurm/$list > "$work/$list" 2> /dev/null || true; done
+  copy_jobs "$work"
+  copy_lists "$work"
   tar -C "$work" -cz accounting.sql jobs accounts limits.set
 )
 
@@ -40,10 +87,7 @@ restore() {
   if ! tar -C "$work" -xz || [ ! -s "$work/accounting.sql" ] || [ ! -d "$work/jobs" ]; then
     fail "the input is not a file of \`slurm-state save\`; nothing was changed"
   fi
-  installed=$(slurmctld -V | cut -d ' ' -f 2)
-  if saved=$(release_of_state "$work/jobs") && ! understands "$installed" "$saved"; then
-    fail "Slurm $installed cannot read a state of $saved; nothing was changed. See \"Upgrade Slurm\" in the manual"
-  fi
+  if saved=$(release_of_state "$work/jobs"); then require_release "$saved"; fi
   if [ "$1" = all ]; then
     if [ -e "$work/jobs/clustername" ] && [ -e "$state/clustername" ] &&
       [ "$(cut -d '|' -f 1 "$work/jobs/clustername")" != "$(cut -d '|' -f 1 "$state/clustername")" ]; then
@@ -61,23 +105,105 @@ restore() {
   echo "the present state is saved in $before"
   systemctl stop slurmctld slurmdbd
   mariadb < "$work/accounting.sql"
-  if [ "$1" = all ]; then
-    find "$state/" -mindepth 1 -delete
-    cp -a "$work/jobs/." "$state/"
-    chown -R "$slurm_user:" "$state/"
-  fi
+  if [ "$1" = all ]; then replace_jobs "$work"; fi
   slurm-start slurmdbd
   slurm-start slurmctld
-  # All that the cluster file has set, then or now, is applied again, so that no user or right returns.
-  (
-    flock 9
-    for list in accounts limits.set; do
-      cat "$work/$list" /var/lib/slurm/$list 2> /dev/null | sed '/^#/d; / blocked$/!s/ [^ ]*$/ restored/' | sort -u > "$work/merged"
-      cp "$work/merged" /var/lib/slurm/$list
-    done
-    rm -f /var/lib/slurm/limits.applied
-  ) 9> /run/slurm-limits.lock
-  slurm-limits
+  apply_lists "$work"
+}
+
+dump=/usr/local/lib/slurm/dump
+jobs_table="slurm_acct_db.\`${cluster}_job_table\`"
+steps_table="slurm_acct_db.\`${cluster}_step_table\`"
+
+save_accounting() {
+  $dump save slurm_acct_db
+  copy_lists "$MUSTER_BACKUP_FOLDER"
+  installed_release > "$MUSTER_BACKUP_FOLDER/release"
+}
+
+verify_accounting() {
+  require_release "$(cat "$MUSTER_BACKUP_FOLDER/release")"
+  $dump verify "SELECT CONCAT(COUNT(*), ' jobs') FROM $jobs_table"
+}
+
+# old_ids user|group
+old_ids() { awk -v kind="$1" '$1 == kind { print $2 }' "${MUSTER_ID_MAP:-/dev/null}"; }
+
+# One statement changes all ids of a column, since two accounts may have each other's.
+translate_ids() {
+  awk -v table="$jobs_table" '
+    function update(column, kind) {
+      if (kind in cases) print "UPDATE " table " SET " column " = CASE " column cases[kind] " ELSE " column " END;"
+    }
+    { cases[$1] = cases[$1] " WHEN " $2 " THEN " $3 }
+    END { update("id_user", "user"); update("kill_requid", "user"); update("id_group", "group") }' "${MUSTER_ID_MAP:-/dev/null}" | mariadb
+}
+
+# The controller stays stopped, since it would report newer jobs. `load-jobs` or the configuration starts it.
+load_accounting() {
+  require_release "$(cat "$MUSTER_BACKUP_FOLDER/release")"
+  systemctl stop slurmctld slurmdbd
+  $dump load
+  translate_ids
+  # Since 24.11, this file has the id of the cluster in the replaced database. The controller writes it again.
+  rm -f "$state/clustername"
+  slurm-start slurmdbd
+  apply_lists "$MUSTER_BACKUP_FOLDER"
+}
+
+verify_jobs() {
+  saved_jobs=$MUSTER_BACKUP_FOLDER/jobs
+  [ -d "$saved_jobs" ] || fail "the backup has no state of the jobs"
+  # A controller that has never run has written nothing.
+  [ -e "$saved_jobs/job_state" ] || return 0
+  saved=$(release_of_state "$saved_jobs") || fail "the saved state of the jobs has no valid header"
+  require_release "$saved"
+}
+
+# limit_running_jobs NUMBER: for the whole cluster; -1 is any number.
+limit_running_jobs() {
+  said=$(sacctmgr -i modify cluster "$cluster" set GrpJobs="$1" 2>&1) || case $said in *"Nothing modified"*) ;; *) fail "$said" ;; esac
+}
+
+# Cancels those that cannot be held, and those that would run under the id of another account.
+hold_jobs() {
+  squeue -ha -t R,S,CF -o %i | xargs -r -n 1 scontrol requeuehold || true
+  # This reports an error for the tasks of an array that have ended.
+  squeue -ha -t PD -o %F | sort -u | xargs -r -n 100 scontrol hold || true
+  queue=$(squeue -ha --array -t PD,R,S,CF -o '%i %T %Q %U %G')
+  echo "$queue" | awk -v users=" $(old_ids user | xargs) " -v groups=" $(old_ids group | xargs) " '
+    NF && ($2 != "PENDING" || $3 != 0 || index(users, " " $4 " ") || index(groups, " " $5 " ")) { print $1 }' | xargs -r scancel
+}
+
+# The accounting is saved before the queue. Jobs that ended in between would run forever in it. The state 4 is CANCELLED.
+close_lost_jobs() {
+  now=$(date +%s)
+  queue=$(squeue -ha -o %A)
+  mariadb <<END
+UPDATE $jobs_table SET state = 4, time_end = GREATEST(time_submit, time_start)
+  WHERE time_end = 0 AND time_submit < $now AND id_job NOT IN ($(echo "${queue:-0}" | paste -sd ,));
+UPDATE $steps_table AS step JOIN $jobs_table AS job USING (job_db_inx) SET step.state = 4, step.time_end = step.time_start
+  WHERE step.time_end = 0 AND job.time_end != 0;
+END
+}
+
+# Jobs of the backup may have run since, or belong to somebody whose access has ended, so none starts by itself.
+load_jobs() {
+  limit=/var/lib/slurm/limit-before-restore
+  verify_jobs
+  systemctl stop slurmctld
+  if [ ! -e $limit ]; then
+    sacctmgr -nP show cluster "$cluster" format=grpjobs > $limit.new
+    mv $limit.new $limit
+  fi
+  limit_running_jobs 0
+  replace_jobs "$MUSTER_BACKUP_FOLDER"
+  rm -f "$state/clustername"
+  slurm-start slurmctld
+  hold_jobs
+  close_lost_jobs
+  limit_running_jobs "$(grep . $limit || echo -1)"
+  rm $limit
 }
 
 record=/var/lib/slurm/state-folder
@@ -143,6 +269,12 @@ save)
   ;;
 restore) restore all ;;
 restore-accounting) restore accounting ;;
+save-accounting) save_accounting ;;
+load-accounting) load_accounting ;;
+verify-accounting) verify_accounting ;;
+save-jobs) copy_jobs "$MUSTER_BACKUP_FOLDER" ;;
+load-jobs) load_jobs ;;
+verify-jobs) verify_jobs ;;
 prepare) prepare ;;
 keep-partitions) keep_partitions ;;
 # A unit file of version 0.3 may still call it.

@@ -29,7 +29,7 @@ pub use error::PkiError;
 pub use issued_nodes::revoked_of_nodes;
 pub use node::{NodeKey, is_trusted};
 pub use peer::{Peer, certificate_validity, peer_identity};
-pub use secret_keys::{RecipeAuthority, derived_ssh_key, ssh_public_key};
+pub use secret_keys::{RecipeAuthority, derived_secret, derived_ssh_key, ssh_public_key, stretched_password};
 pub use secrets::{SecretForm, SecretShape, Secrets};
 pub use signed_command::{SignedCommand, SignedCommandError, open_catalog, sign_catalog};
 pub use token::{new_token, proof, token_hash, token_matches, verify_proof};

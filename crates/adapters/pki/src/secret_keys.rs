@@ -4,7 +4,7 @@
 //! nothing has to be stored for each node, and a node's configuration does not change from one rendering to the next.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
-use aws_lc_rs::{digest, hmac};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
@@ -106,6 +106,19 @@ fn template<'t>(profile: Profile<'t>, common_name: &str) -> Template<'t> {
 /// A private key in the format of OpenSSH that follows from any secret, and reveals neither it nor the keys for other purposes.
 pub fn derived_ssh_key(secret: &str, purpose: &str) -> Option<String> {
     ssh_key(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes()).as_ref())
+}
+
+/// The same for a password, in hexadecimal digits.
+pub fn derived_secret(secret: &str, purpose: &str) -> String {
+    hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes()))
+}
+
+/// A secret to derive others from, so that they do not allow quick guesses of a password that a person has chosen.
+pub fn stretched_password(password: &str, salt: &str) -> String {
+    const ROUNDS: std::num::NonZeroU32 = std::num::NonZeroU32::new(600_000).expect("it is not zero");
+    let mut secret = [0; 32];
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt.as_bytes(), password.as_bytes(), &mut secret);
+    hex::encode(secret)
 }
 
 /// A private key in the format of OpenSSH, from 32 bytes.

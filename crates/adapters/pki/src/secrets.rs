@@ -204,6 +204,11 @@ impl Secrets {
         Some(self.previous.get(name)?.iter().position(|known| known == value)? + 1)
     }
 
+    /// The values that a secret had before, or in a rollout that has failed; the newest first.
+    pub fn former_values(&self, name: &str) -> impl Iterator<Item = &Redacted<String>> {
+        self.unapplied.get(name).into_iter().chain(self.previous.get(name)).flatten()
+    }
+
     pub fn get(&self, name: &str) -> Option<&Redacted<String>> {
         self.current.get(name)
     }

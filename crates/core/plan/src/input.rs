@@ -183,10 +183,24 @@ pub struct Policy {
     pub allow_destroy: BTreeSet<NodeName>,
     /// The selected nodes record their data where it is now.
     pub accepts_data: bool,
+    pub backups: BackupPolicy,
     /// How many of the existing nodes may be changed at once; `None`: all.
     pub batch: Option<Batch>,
     /// The caller moves services off drained nodes, so nodes without a drain hook can be drained, too.
     pub moves_services: bool,
+}
+
+/// The options for backups of data.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackupPolicy {
+    /// The nodes whose data is restored, each with the time up to which its backup was made.
+    pub restore: BTreeMap<NodeName, Option<Timestamp>>,
+    /// The keys of that data. If empty: what is gone, or else all.
+    pub restore_data: BTreeSet<String>,
+    /// Irreversible steps run without a backup before them.
+    pub skips_backup: bool,
+    /// The recorded repositories are given up, and missing ones are created anew.
+    pub forgets_repositories: bool,
 }
 
 impl Policy {

@@ -16,8 +16,8 @@ mod turns;
 
 pub use batch::Batch;
 pub use input::{
-    Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed, Policy,
-    Recorded,
+    BackupPolicy, Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed,
+    Policy, Recorded,
 };
 pub use match_machines::{Assigned, Assignment, Extra, assign};
 pub use order::levels;

@@ -318,6 +318,9 @@ impl<'a> Known<'a> {
                     let failing = facts.map(|facts| facts.failing.as_slice()).unwrap_or_default();
                     Decision::new(Verb::Configure, describe_failing(failing))
                 }
+                Some((Phase::Ready, _)) if self.inputs.policy.backups.restore.contains_key(name) => {
+                    Decision::new(Verb::Configure, "its data is restored")
+                }
                 Some((Phase::Ready, _)) => match facts.map(|facts| &facts.change) {
                     Some(Change::Later { nodes }) => {
                         Decision { follows: true, ..Decision::new(Verb::Configure, refers_to(nodes)) }

@@ -142,6 +142,8 @@ pub struct DataSpec {
     pub script: Tree,
     /// A mapping with `paths` to observe, and perhaps the `units` and `services` that use them. All may be templates.
     pub observed: Option<Tree>,
+    /// A mapping with `save`, `copy` and the other keys for backups, which may be templates. `None` for disposable data.
+    pub backup: Option<Tree>,
 }
 
 /// A secret that is generated once for each cluster.

@@ -196,7 +196,11 @@ impl Sandbox {
         let mut complaints = Vec::new();
         if self.state().exists() {
             for name in self.clusters() {
-                let output = self.muster(&["down", &name, "--yes"]);
+                let mut output = self.muster(&["down", &name, "--yes"]);
+                // Released programs lack this option.
+                if output.stderr.contains("--delete-backups") {
+                    output = self.muster(&["down", &name, "--yes", "--delete-backups"]);
+                }
                 if output.code != 0 {
                     complaints.push(output.to_string());
                 }

@@ -24,6 +24,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster down quickstart\n  muster down examples/quickstart.yaml --yes\n  \
                   muster down lab --dry-run\n  muster down lab --keep-files\n  muster down lab --give-up")]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(crate) struct Args {
     /// The cluster, by name or by file
     cluster: Option<String>,
@@ -33,6 +34,9 @@ pub(crate) struct Args {
     /// Forget the cluster and its keys even if hosts or a cloud cannot be reached; lists what may remain
     #[arg(long)]
     give_up: bool,
+    /// Also delete the machines that store backups of data
+    #[arg(long)]
+    delete_backups: bool,
     /// Only show what would be removed
     #[arg(long, conflicts_with = "give_up")]
     dry_run: bool,
@@ -87,14 +91,15 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 pub(crate) async fn perform(args: Args, context: &Context) -> Result<Performed, Failure> {
-    let Args { cluster, keep_files, give_up, dry_run } = args;
+    let Args { cluster, keep_files, give_up, delete_backups, dry_run } = args;
     if dry_run {
         let plan = Box::pin(preview(cluster.as_deref(), keep_files, context)).await?;
         return Ok(Performed::Preview(RemovalPreview { plan }));
     }
 
     let reporter = &context.reporter;
-    let (removal, status) = Box::pin(down(DownRequest { cluster, keep_files, give_up }, context)).await?;
+    let request = DownRequest { cluster, keep_files, give_up, deletes_backups: delete_backups };
+    let (removal, status) = Box::pin(down(request, context)).await?;
     match &removal {
         Removal::NothingLeft(name) => reporter.notice(&format!("{name}: nothing is left")),
         Removal::Declined => reporter.notice("Nothing was changed."),

@@ -19,7 +19,7 @@ use muster_remote::upload::SentSecrets;
 use muster_types::{NodeName, fold_names};
 
 use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
-use crate::options::{FileOption, ReadingArgs};
+use crate::options::{FileOption, ReadingArgs, RestoreArgs};
 use crate::remote::saved_plan;
 
 /// Show what `up` would do, and why; changes nothing
@@ -44,6 +44,8 @@ pub(crate) struct Args {
     /// Change only these nodes, such as web-1, @web or '!web-3'; removed access still ends on all
     #[arg(long, value_name = "NODES")]
     limit: Option<String>,
+    #[command(flatten)]
+    backups: RestoreArgs,
     /// Also show the changes in files, accounts, keys, mounts and packages, compared with what the nodes have now
     #[arg(long)]
     diff: bool,
@@ -51,7 +53,7 @@ pub(crate) struct Args {
     #[arg(long)]
     detailed_exitcode: bool,
     /// Save the plan to this file, for `muster up FILE.plan`
-    #[arg(short, long, value_name = "FILE.plan")]
+    #[arg(short, long, value_name = "FILE.plan", conflicts_with = "RestoreArgs")]
     output: Option<PathBuf>,
 }
 
@@ -90,6 +92,7 @@ fn request(args: &Args) -> PlanRequest<'_> {
         reading: args.reading.options(),
         replace: args.replace.as_deref(),
         limit: args.limit.as_deref(),
+        backups: args.backups.options(),
     };
     PlanRequest { source, diff: args.diff, output: args.output.as_deref() }
 }

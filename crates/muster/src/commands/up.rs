@@ -12,7 +12,7 @@ use muster_plan::Batch;
 use muster_remote::upload::SentSecrets;
 
 use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section, reported};
-use crate::options::{ApplyArgs, FileOption, ReadingArgs};
+use crate::options::{ApplyArgs, FileOption, ReadingArgs, RestoreArgs};
 
 /// Create a cluster, or update it to match its file: create, start, join, configure and verify its nodes
 ///
@@ -23,6 +23,7 @@ use crate::options::{ApplyArgs, FileOption, ReadingArgs};
     after_help = "Examples:\n  muster up examples/quickstart.yaml\n  muster up cluster.yaml --yes          replace and remove without confirmation\n  \
                         muster up --jsonl cluster.yaml        print events as JSON\n  \
                         muster up --limit '!web-3'            leave a broken node out\n  \
+                        muster up --restore files-1           bring its data back from the backup\n  \
                   muster up --batch 10%                 roll out a change to a tenth of the nodes at a time"
 )]
 pub(crate) struct Args {
@@ -42,6 +43,8 @@ pub(crate) struct Args {
     /// Change only these nodes, such as web-1, @web or '!web-3'; removed access still ends on all
     #[arg(long, value_name = "NODES")]
     limit: Option<String>,
+    #[command(flatten)]
+    backups: RestoreArgs,
     /// Change this many existing nodes at a time, such as 2 or 10%, and stop at the first failure
     #[arg(long, value_name = "NODES")]
     batch: Option<Batch>,
@@ -71,6 +74,7 @@ pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunE
         reading: args.reading.options(),
         replace: args.replace.as_deref(),
         limit: args.limit.as_deref(),
+        backups: args.backups.options(),
     };
     up(source, args.batch, args.apply.options(), context).await
 }

@@ -2,6 +2,7 @@
 
 mod agent;
 mod controller_socket;
+mod node_backup;
 mod restore_host;
 mod supervisor;
 mod tunnel;
@@ -41,6 +42,9 @@ pub(crate) enum Command {
     /// Runs one service of a node under its lease; started by the agent
     #[command(hide = true)]
     ServiceWatchdog,
+    /// Makes, restores or serves the backups of a node; started by its units and by the owner
+    #[command(hide = true, subcommand)]
+    NodeBackup(node_backup::Command),
     /// Runs the tunnel of a node in a VPN; started by the agent
     #[command(hide = true)]
     VpnTunnel(tunnel::Args),
@@ -115,6 +119,7 @@ impl Command {
                 muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
             }
             Self::ServiceWatchdog => ExitCode::from(muster_agent::run_watchdog()),
+            Self::NodeBackup(command) => node_backup::run(&command),
             Self::VpnTunnel(args) => tunnel::run(args).into(),
             Self::CopyHelper { send } => {
                 muster_sys::limits::raise_open_files().ok();

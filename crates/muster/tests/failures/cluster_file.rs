@@ -24,8 +24,20 @@ macro_rules! services {
     };
 }
 
+macro_rules! backup_secrets {
+    () => {
+        "cluster: demo\ngroups: { web: {} }\nsecrets: { vault: env:A, nas_key: env:B, s3_id: env:C, s3_key: env:D }\n"
+    };
+}
+
 /// Keys of a table that require other keys than the rest of it.
-const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 7] = [
+const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 9] = [
+    (
+        "`backup`",
+        &["access_key", "secret_key", "region"],
+        &["to: s3://lab", "password: vault", "access_key: s3_id", "secret_key: s3_key"],
+    ),
+    ("`all.data.*`", &["save", "load"], &["paths: /srv/uploads", "save: make", "load: make"]),
     ("`services.*`", &["unit", "ocf"], &[]),
     ("`all.files.*`", &["absent", "source", "template", "folder", "link", "lines", "pip"], &[]),
     ("`all.files.*`", &["url", "sha256", "unpack", "timeout", "irreversible"], &["url: URL", "sha256: SUM"]),
@@ -36,7 +48,7 @@ const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 7] = [
 ];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 43] = [
+const PLACES: [KeyContext; 45] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -68,6 +80,8 @@ const PLACES: [KeyContext; 43] = [
         &["to: ada@example.org", "server: smtp://mail", "user: ada", "password: smtp"],
     ),
     place("`notify.heartbeat`", "cluster: demo\ngroups: { web: {} }\nnotify: { heartbeat: { @ } }", &["url: URL"]),
+    place("`backup`", concat!(backup_secrets!(), "backup: { @ }"), &["to: sftp://nas/lab", "password: vault"]),
+    place("`backup.keep`", concat!(backup_secrets!(), "backup: { to: /mnt, password: vault, keep: { @ } }"), &[]),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.rollout`", "rollout: { @ }", &[]),
@@ -123,6 +137,7 @@ fn complete(place: &KeyContext, example: &str, separator: &str) -> String {
     let example = example.replace("params:", "ocf: heartbeat:Dummy, params:");
     let volumes =
         if place.heading == "`services.*`" { "container: redis, volumes:" } else { "provider: qemu\nvolumes:" };
+    let example = example.replace("backup: {", "secrets: { vault: env:VAULT }\nbackup: {");
     let example = &example.replace("volumes:", volumes).replace("vpn: { hub: gate }", "vpn: { hub: web }");
     let instead =
         REQUIRED_INSTEAD.iter().find(|(heading, keys, _)| *heading == place.heading && keys.contains(&key(example)));

@@ -47,6 +47,12 @@ fn protects_data(recipe: &str, scenarios: usize) {
     assert_eq!(report["scenarios"].as_array().unwrap().len(), scenarios, "{report}");
 }
 
+fn is_restored(sandbox: &Sandbox, recipe: &str, image: &str) {
+    let command = ["recipe", "test", recipe, "--only=backup", "--image", image, "--json"];
+    let report = sandbox.start(&command).wait_within(LIMIT).success().json();
+    assert_eq!(report["scenarios"][1]["scenario"], "backup", "{report}");
+}
+
 /// Reports the memory of the cluster that the last scenario has created, and the time to create it again, now that its images
 /// exist.
 fn measure(sandbox: &Sandbox, recipe: &str, cluster: &str) {
@@ -155,6 +161,12 @@ soak! {
     baseline: survives_failures("baseline");
     logs: survives_failures("logs");
     proxy: survives_failures("proxy"), follow("proxy");
+    backup_of_nfs_with_restic_0_14: is_restored(&new_sandbox(), "nfs", "debian-12");
+    backup_of_nfs_with_restic_0_18: is_restored(&new_sandbox(), "nfs", "debian-13");
+    backup_of_registry: is_restored(&new_sandbox(), "registry", "debian-12");
+    backup_of_galera: is_restored(&new_sandbox(), "galera", "debian-12");
+    backup_of_gluster: is_restored(&new_sandbox(), "gluster", "debian-12");
+    backup_of_slurm: is_restored(&new_sandbox(), "slurm", "debian-12");
 }
 
 mod debian_13 {

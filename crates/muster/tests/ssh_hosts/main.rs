@@ -11,6 +11,7 @@ mod commands;
 mod contract;
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
+mod data_backups;
 mod failing_machines;
 mod faults;
 mod firewall;

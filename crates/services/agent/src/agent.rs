@@ -36,6 +36,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>, has_gossip: bool) -
     memory_kills::add(parts);
     reboot::add(parts);
     warnings::add(parts);
+    crate::resources::backups::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     machine::add(parts, &applier);

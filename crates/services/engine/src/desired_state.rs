@@ -10,7 +10,7 @@ use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
 use crate::compile::OtherAddresses;
-use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
+use crate::compile::{BackupTarget, Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
 use crate::members::vpn::{self, VpnSection};
 
 /// The nodes that should exist, with the configuration of each. Implemented by compiled files, and by simpler types in tests.
@@ -53,6 +53,11 @@ pub trait DesiredState: Send + Sync {
 
     /// `None` if the cluster is to have no VPN.
     fn vpn(&self) -> Option<vpn::Settings> {
+        None
+    }
+
+    /// `None` if its data is not backed up.
+    fn backup_target(&self) -> Option<BackupTarget<'_>> {
         None
     }
 
@@ -128,6 +133,10 @@ impl DesiredState for Compiled {
         let fixed_address =
             settings.fixed_address.or(Some(self.spec.defaults.fixed_hub_address && settings.endpoints.is_empty()));
         Some(vpn::Settings { hub, fixed_address, ..settings })
+    }
+
+    fn backup_target(&self) -> Option<BackupTarget<'_>> {
+        Compiled::backup_target(self)
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {

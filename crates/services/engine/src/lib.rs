@@ -56,6 +56,7 @@ pub use report::literal_secrets;
 pub use report::machine as machine_conditions;
 pub use report::returning_access::ReturningAccess;
 pub use report::status::Probes;
+pub use resources::backups;
 pub use resources::expiry::term::{WantedExpiry, has_unknown_length};
 pub use resources::kind::Kind;
 pub use resources::notify;

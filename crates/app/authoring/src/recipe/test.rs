@@ -2,6 +2,7 @@
 //!
 //! Every step is a command that a user would type, in a process of its own, so that it can be killed and repeated by hand.
 
+mod backup_scenario;
 mod cas;
 mod change_scenarios;
 mod cluster_edits;
@@ -52,7 +53,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LINES_MAX: usize = 30;
 
 /// In the order in which they run.
-const SCENARIOS: [Scenario; 12] = [
+const SCENARIOS: [Scenario; 13] = [
     Scenario::Create,
     Scenario::Units,
     Scenario::Scale,
@@ -65,6 +66,7 @@ const SCENARIOS: [Scenario; 12] = [
     Scenario::Edit,
     Scenario::Remove,
     Scenario::Upgrade,
+    Scenario::Backup,
 ];
 
 pub struct RecipeTest {
@@ -111,6 +113,8 @@ pub enum Scenario {
     Remove,
     /// Apply the recipe to a cluster that runs the earlier version of `--from`
     Upgrade,
+    /// Back up under load, lose all machines, and restore them; only on request
+    Backup,
 }
 
 /// The error is the text of `ScenarioResult::failure`.
@@ -139,7 +143,7 @@ struct Trial<'a> {
 pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestResult, Failure> {
     let (recipe, origin) = usable(Path::new("."), &request.name)?;
     let mut plan = TestPlan::of(&recipe)?;
-    check_request(request, &plan)?;
+    check_request(request, &recipe, &plan)?;
     if let Some(image) = &request.image {
         plan.use_image(image);
     }
@@ -148,6 +152,10 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
     recipe_folder::use_current(folder.path())?;
     if let Some(source) = &request.from {
         recipe_folder::prepare_earlier(folder.path(), &request.name, source)?;
+    }
+
+    if request.only == [Scenario::Backup] && request.from.is_none() {
+        plan.cluster = backup_scenario::with_backups(&plan.cluster, folder.path())?;
     }
 
     let file = folder.path().join("cluster.yaml");
@@ -224,14 +232,14 @@ fn is_selected(scenario: Scenario, request: &RecipeTest, with_data: &[DesiredNod
         Scenario::Create => true,
         Scenario::Stopped if with_data.iter().all(|node| !node.keep) => false,
         Scenario::Foreign if with_data.is_empty() => false,
-        Scenario::Units | Scenario::Edit | Scenario::Remove => request.only.contains(&scenario),
+        Scenario::Units | Scenario::Edit | Scenario::Remove | Scenario::Backup => request.only.contains(&scenario),
         Scenario::Upgrade => request.from.is_some(),
         _ => request.only.is_empty() && request.hosts.is_none() || request.only.contains(&scenario),
     }
 }
 
 /// A scenario that was asked for must not pass because it has nothing to do.
-fn check_request(request: &RecipeTest, plan: &TestPlan) -> Result<(), Failure> {
+fn check_request(request: &RecipeTest, recipe: &Recipe, plan: &TestPlan) -> Result<(), Failure> {
     if request.only.contains(&Scenario::Edit) && plan.edits.is_empty() {
         let message = format!("the recipe `{}` lists no values for the scenario `edit`", request.name);
         return Err(Failure::usage(message, "add them under `test`, as in `edits: [{ vars: { port: 8001 } }]`"));
@@ -239,6 +247,9 @@ fn check_request(request: &RecipeTest, plan: &TestPlan) -> Result<(), Failure> {
     if request.only.contains(&Scenario::Upgrade) && request.from.is_none() {
         let message = "the scenario `upgrade` needs an earlier version of the recipe";
         return Err(Failure::usage(message, "name its folder with `--from FOLDER`"));
+    }
+    if request.only.contains(&Scenario::Backup) {
+        backup_scenario::check(recipe, plan)?;
     }
     Ok(())
 }
@@ -260,7 +271,7 @@ impl Trial<'_> {
         let reporter = &self.context.reporter;
         if keep {
             reporter.notice(&format!("The cluster is kept; remove it with: muster down {}", self.cluster));
-        } else if let Err(reason) = self.muster(&["down"]).await {
+        } else if let Err(reason) = self.muster(&["down", "--delete-backups"]).await {
             reporter.warning(&reason);
         } else if let Err(failure) = cas::remove_unused(cas, self.context).await {
             reporter.warning(&failure.message());
@@ -284,13 +295,14 @@ impl Trial<'_> {
                     self.verify().await?;
                 }
                 Scenario::Interrupt => {
-                    self.muster(&["down"]).await?;
+                    self.muster(&["down", "--delete-backups"]).await?;
                     self.interrupted_up().await.map_err(|error| format!("cannot run `muster up`: {error}"))?;
                     self.create().await?;
                 }
                 Scenario::Edit => Box::pin(changes.edit()).await?,
                 Scenario::Remove => Box::pin(changes.remove()).await?,
                 Scenario::Upgrade => Box::pin(changes.upgrade()).await?,
+                Scenario::Backup => Box::pin(self.back_up_and_restore()).await?,
             }
             Ok(())
         };
@@ -343,8 +355,12 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Repeats the commands of `load` until the change has ended, and also returns their first failure.
     async fn under_load<T>(&self, change: impl Future<Output = T>) -> (T, Step) {
+        self.repeat_during(&self.plan.load, change).await
+    }
+
+    /// Repeats the commands until the change has ended, and also returns their first failure.
+    async fn repeat_during<T>(&self, probes: &[Probe], change: impl Future<Output = T>) -> (T, Step) {
         let is_done = Cell::new(false);
         let change = async {
             let result = change.await;
@@ -352,8 +368,8 @@ impl Trial<'_> {
             result
         };
         let load = async {
-            while !is_done.get() && !self.plan.load.is_empty() {
-                for probe in &self.plan.load {
+            while !is_done.get() && !probes.is_empty() {
+                for probe in probes {
                     self.probe(probe).await?;
                 }
                 tokio::time::sleep(PAUSE).await;
@@ -436,7 +452,8 @@ impl Trial<'_> {
     }
 
     async fn probe(&self, Probe { on, command, timeout }: &Probe) -> Step {
-        let names: Vec<String> = self.nodes().await?.iter().map(|node| node.name.to_string()).collect();
+        let own = self.nodes().await?.into_iter().filter(|node| node.group.as_str() != backup_scenario::TARGET);
+        let names: Vec<String> = own.map(|node| node.name.to_string()).collect();
         let (nodes, timeout) =
             (format!("MUSTER_NODES={}", names.join(" ")), format!("--timeout={}ms", timeout.as_millis()));
         let exec = self.command(&["exec", on, "--no-stdin", &timeout, "--", "env", &nodes, "sh", "-ec", command]);

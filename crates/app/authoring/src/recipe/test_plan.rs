@@ -36,6 +36,20 @@ pub(super) struct TestPlan {
     pub(super) removed: Vec<Probe>,
     /// The paths, units and ports that are not compared.
     pub(super) ignore: Vec<String>,
+    pub(super) backup: BackupChecks,
+}
+
+/// The commands that only the scenario `backup` runs.
+#[derive(Default)]
+pub(super) struct BackupChecks {
+    /// These commands store further data before the backup.
+    pub(super) write: Vec<Probe>,
+    /// These commands run during the backup, in place of the test's `load`.
+    pub(super) load: Vec<Probe>,
+    /// These commands must pass before the backup, and after each restore.
+    pub(super) verify: Vec<Probe>,
+    /// These commands change the data after a backup, to which the running cluster then has to return.
+    pub(super) change: Vec<Probe>,
 }
 
 /// Values of variables that are set together, and then taken back.
@@ -81,6 +95,7 @@ impl TestPlan {
                 upgrade_interrupts: map.optional("upgrade_interrupts", &mut out).unwrap_or(false),
                 removed: probes(&mut map, "removed", &mut out),
                 ignore: map.list("ignore", true, &mut out),
+                backup: backup_checks(&mut map, &mut out).unwrap_or_default(),
             };
             map.finish(&mut out);
             plan
@@ -105,6 +120,18 @@ impl TestPlan {
 pub(super) fn variables(recipe: &Recipe) -> Vec<&str> {
     let parts = std::iter::once(&recipe.common).chain(recipe.roles.values());
     parts.flat_map(|part| part.vars.keys()).map(String::as_str).collect()
+}
+
+fn backup_checks(map: &mut MapReader<'_>, out: &mut Findings) -> Option<BackupChecks> {
+    let mut map = MapReader::new(map.get("backup")?, "`backup` of `test`", out)?;
+    let checks = BackupChecks {
+        write: probes(&mut map, "write", out),
+        load: probes(&mut map, "load", out),
+        verify: probes(&mut map, "verify", out),
+        change: probes(&mut map, "change", out),
+    };
+    map.finish(out);
+    Some(checks)
 }
 
 fn edits(map: &mut MapReader<'_>, recipe: &Recipe, out: &mut Findings) -> Vec<Edit> {

@@ -34,6 +34,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         | Kind::Data
         | Kind::Access
         | Kind::Checks
+        | Kind::Backups
         | Kind::Configuration => None,
         Kind::Expiry => Some(&expiry::Expiry),
         Kind::Hosts => Some(&hosts::ExistingHosts),

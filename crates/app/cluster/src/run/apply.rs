@@ -29,7 +29,7 @@ use crate::state::versions::Undone;
 use crate::{lease, remove};
 
 /// How a plan is carried out.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ApplyOptions {
     /// Maximum number of nodes to process in parallel.
     pub parallel: usize,
@@ -38,6 +38,8 @@ pub struct ApplyOptions {
     pub expires: Option<Duration>,
     /// The hash that the plan must have.
     pub expect_plan: Option<String>,
+    /// Irreversible steps run without a backup before them.
+    pub skips_backup: bool,
     pub drain: Drain,
 }
 
@@ -84,7 +86,8 @@ impl ApplyRequest {
 pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let opened = &cluster.opened;
     let options = request.options;
-    let policy = Policy { allow_destroy: options.named_losses(cluster).await?, ..request.policy };
+    let mut policy = Policy { allow_destroy: options.named_losses(cluster).await?, ..request.policy };
+    policy.backups.skips_backup = options.skips_backup;
     let consent = Consent {
         yes: context.yes,
         answered: Vec::new(),
@@ -129,6 +132,10 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     if let Err(failure) = report_expiry(opened, context).await {
         context.reporter.report(Report::Failed(&failure));
         end.failure = Some(failure);
+    }
+    // A second run of this process follows if the backups have brought secrets back.
+    if !ready.engine.policy().backups.restore.is_empty() {
+        ready.engine.release().await?;
     }
     Ok(Some(end))
 }

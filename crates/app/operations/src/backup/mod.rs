@@ -1,6 +1,7 @@
 //! Writes backups, and restores them with control over the nodes that still run.
 
 pub mod adopt;
+pub mod data;
 pub mod overview;
 pub mod scheduled;
 pub mod stored;

@@ -10,6 +10,7 @@ use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::remove::{forget, give_up};
 use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
+use muster_engine::backups::stores_backups;
 use muster_engine::{Exit, Outcome};
 use muster_plan::Plan;
 use muster_provider::Tags;
@@ -23,6 +24,8 @@ pub struct DownRequest {
     pub keep_files: bool,
     /// Forget what cannot be removed.
     pub give_up: bool,
+    /// Also delete machines that store backups of data.
+    pub deletes_backups: bool,
 }
 
 pub enum Removal {
@@ -48,6 +51,9 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
         return Ok((Removal::NothingLeft(name), ExitStatus::DONE));
     };
     let found = if request.give_up { found } else { Ok(found?) };
+    if let Some((opened, _)) = found.as_ref().ok().filter(|_| !request.deletes_backups) {
+        require_no_backups(opened).await?;
+    }
     // A node that was never created has no data to lose.
     let made = store.nodes(&name).await?.iter().filter(|node| node.machine.is_some()).count();
     let nodes = made.max(found.as_ref().map_or(0, |(_, listed)| listed.len()));
@@ -92,6 +98,18 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     }
     let status = interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code()));
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
+}
+
+async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
+    let mut records = opened.nodes().await?;
+    records.retain(|record| record.machine.as_ref().is_some_and(|it| !opened.providers.of(it).keeps_machines()));
+    let holders = stores_backups(&*opened.store, &opened.name, records.iter().map(|record| &record.name))?;
+    if holders.is_empty() {
+        return Ok(());
+    }
+    let names = muster_types::fold_names(holders.iter().map(|node| node.as_str()));
+    let hint = "copy them to another place, or do without them, and add `--delete-backups`";
+    Err(Failure::new(format!("backups of data would be deleted with {names}"), hint, ExitStatus::FAILED))
 }
 
 /// Returns the plan of `down`, and warns if that would be refused. Changes nothing, and needs no lease.

@@ -4,5 +4,6 @@ pub mod down;
 pub mod extend;
 pub mod history;
 pub mod plan;
+pub mod restores;
 pub mod rollback;
 pub mod up;

@@ -14,6 +14,7 @@ use muster_plan::Batch;
 use muster_store::ClusterRecord;
 
 use crate::lifecycle::plan::{PlanRequest, PlanResult, plan_compiled};
+use crate::lifecycle::restores::RestoreOptions;
 use crate::lifecycle::up::Source;
 use crate::upgrade::VERSION;
 
@@ -45,7 +46,14 @@ pub async fn preview(
     context: &Context,
 ) -> Result<PlanResult, Failure> {
     let compiled = compile(number, context).await?;
-    let source = Source { file: None, is_saved: true, reading: ReadOptions::default(), replace: None, limit };
+    let source = Source {
+        file: None,
+        is_saved: true,
+        reading: ReadOptions::default(),
+        replace: None,
+        limit,
+        backups: RestoreOptions::default(),
+    };
     Box::pin(plan_compiled(compiled, PlanRequest { source, diff: true, output: None }, show, context)).await
 }
 

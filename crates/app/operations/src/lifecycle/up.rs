@@ -4,6 +4,7 @@ use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_app::outcome::RunEnd;
+use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{self, ClusterFile};
@@ -16,7 +17,10 @@ use muster_engine::Extent;
 use muster_engine::compile::Compiled;
 use muster_plan::{Batch, Policy};
 
+use super::restores::{self, RestoreOptions};
+
 /// What `up` and `plan` make their plan from.
+#[derive(Clone)]
 pub struct Source<'a> {
     pub file: Option<&'a Path>,
     /// Use the copy of the file and the secrets of the last `up`.
@@ -26,6 +30,7 @@ pub struct Source<'a> {
     pub replace: Option<&'a str>,
     /// The node set that may change.
     pub limit: Option<&'a str>,
+    pub backups: RestoreOptions,
 }
 
 /// Returns `None` if the user declines.
@@ -35,6 +40,35 @@ pub async fn up(
     options: ApplyOptions,
     context: &Context,
 ) -> Result<Option<RunEnd>, Failure> {
+    let (cluster, mut end) = Box::pin(run_once(&source, batch, options.clone(), context)).await?;
+    let has_succeeded = |end: &Option<RunEnd>| end.as_ref().is_some_and(|end| end.failure.is_none());
+    if has_succeeded(&end) && !source.backups.restore.is_empty() {
+        let names = restores::restored_secrets(&cluster, context)?;
+        if !names.is_empty() {
+            context
+                .reporter
+                .notice(&format!("The backups have brought back {}; the nodes get that now.", names.join(", ")));
+            let source = Source { replace: None, backups: RestoreOptions::default(), ..source };
+            let options = ApplyOptions { allow_destroy: Vec::new(), expect_plan: None, ..options };
+            (_, end) = Box::pin(run_once(&source, batch, options, context)).await?;
+        }
+    }
+
+    if let Some(end) = end.as_mut().filter(|end| end.failure.is_none())
+        && let Some(failure) = restores::failure_of_setup(&cluster.opened)?
+    {
+        context.reporter.report(Report::Failed(&failure));
+        end.failure = Some(failure);
+    }
+    Ok(end)
+}
+
+async fn run_once(
+    source: &Source<'_>,
+    batch: Option<Batch>,
+    options: ApplyOptions,
+    context: &Context,
+) -> Result<(ClusterFile, Option<RunEnd>), Failure> {
     let saved_plan = source.saved_plan(context)?;
     let mut compiled = match &saved_plan {
         Some(plan) => file::compile(context, Some(plan.file()), &plan.reading()).await?,
@@ -59,18 +93,21 @@ pub async fn up(
     hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
     Box::pin(hosts::excused::excuse_checks(&policy, &mut compiled, &opened, context)).await?;
 
-    let again = match source.file {
+    let mut again = match source.file {
         Some(file) => format!("muster up {}", file.display()),
         None if source.is_saved => format!("muster up --saved -c {}", opened.name),
         None => format!("muster up {}", compiled.path),
     };
+    again.push_str(&source.backups.words());
     let request = ApplyRequest {
         policy,
         kept: saved_plan,
         is_saved_file: source.is_saved,
         ..ApplyRequest::new("up", with_limit(again, source.limit), Extent::Everything, options)
     };
-    Box::pin(apply(request, &ClusterFile { compiled, opened }, context)).await
+    let cluster = ClusterFile { compiled, opened };
+    let end = Box::pin(apply(request, &cluster, context)).await?;
+    Ok((cluster, end))
 }
 
 /// Adds the option to a command line.
@@ -83,7 +120,9 @@ pub(super) fn with_limit(command: String, limit: Option<&str>) -> String {
 
 impl Source<'_> {
     pub(crate) async fn policy(&self, opened: &Opened, compiled: &Compiled) -> Result<Policy, Failure> {
-        let policy = Policy { excluded: Some(excluded_by(self.limit, opened, compiled).await?), ..Policy::default() };
+        let mut policy =
+            Policy { excluded: Some(excluded_by(self.limit, opened, compiled).await?), ..Policy::default() };
+        policy.backups = self.backups.policy(&policy, opened, compiled).await?;
         let Some(expression) = self.replace else { return Ok(policy) };
         let chosen = choose(expression, opened).await?;
         if let Some(node) = chosen.iter().find(|node| policy.excludes(&node.name)) {
@@ -102,6 +141,10 @@ impl Source<'_> {
         if plan.as_ref().is_some_and(|plan| !plan.covers_content()) {
             let message = "this plan is from an earlier release, and does not cover copied files and inventories";
             context.reporter.problem(message, "save it again to have them checked: `muster plan -o FILE.plan`");
+        }
+        if plan.is_some() && self.backups != RestoreOptions::default() {
+            let message = "`--restore` and `--new-repository` cannot be combined with a saved plan";
+            return Err(Failure::usage(message, "give the cluster file instead, with `--expect-plan HASH`"));
         }
         if plan.is_some() && (self.reading.is_given() || self.replace.or(self.limit).is_some()) {
             let message = "`--provider`, `--node-definitions`, `--image`, `--name`, `--profile`, `--limit` and `--replace` \

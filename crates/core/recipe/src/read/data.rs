@@ -32,6 +32,7 @@ fn entry(author: Author, key: &Key, tree: &Tree, out: &mut Findings) -> Option<D
     let paths: Vec<Spanned<String>> = map.list("paths", true, out);
     let find: Option<String> = if is_of_recipe { map.optional("find", out) } else { None };
     let observed = observed(author, &mut map).filter(|_| kind != DataKind::Disposable);
+    let backup = (kind != DataKind::Disposable).then(|| backup(author, &mut map, out));
     if !is_of_recipe && observed.is_none() {
         map.missing("paths", "name its folders, as in `paths: /srv/uploads`", out);
     } else if is_of_recipe && paths.is_empty() && find.is_none() {
@@ -44,7 +45,7 @@ fn entry(author: Author, key: &Key, tree: &Tree, out: &mut Findings) -> Option<D
         out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(path.span, "this path"));
     }
     let script = find_data(paths.iter().map(|path| path.value.as_str()), &find.unwrap_or_default());
-    Some(DataSpec { kind, script: Tree::text(script, key.span), observed })
+    Some(DataSpec { kind, script: Tree::text(script, key.span), observed, backup })
 }
 
 /// The compiler checks these values when it has rendered them.
@@ -55,4 +56,17 @@ fn observed(author: Author, map: &mut MapReader<'_>) -> Option<Tree> {
     let folders = if author == Author::Recipe { get("folders") } else { None };
     entries.push(("paths", folders.or_else(|| get("paths"))?));
     Some(Tree::map(entries, span))
+}
+
+/// The same for the keys that say how it is backed up.
+fn backup(author: Author, map: &mut MapReader<'_>, out: &mut Findings) -> Tree {
+    let keys = ["save", "load", "verify", "identity", "copy", "exclude", "live", "owners", "may_shrink", "no_backup"];
+    let keys = keys.into_iter().chain((author == Author::Recipe).then_some("secrets"));
+    let entries: Vec<_> =
+        keys.filter_map(|key| Some((key, map.get(key).filter(|it| !it.is_null())?.clone()))).collect();
+    let has = |wanted| entries.iter().any(|(key, _)| *key == wanted);
+    if has("save") != has("load") {
+        map.missing(if has("save") { "load" } else { "save" }, "give both `save` and `load`, or neither", out);
+    }
+    Tree::map(entries, map.span())
 }

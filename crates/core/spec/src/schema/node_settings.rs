@@ -32,11 +32,35 @@ pub(super) fn definitions() -> Entries {
 
 fn data() -> Entries {
     let kind = json!({"description": "Whether a node has the only copy, or each node of the group has one", "enum": ["unique", "replicated"]});
+    let owners =
+        json!({"description": "By what a restore finds the owners of its files", "enum": ["names", "numbers"]});
     entries([
         ("paths", texts("Its folders").example("/srv/uploads")),
         ("kind", kind.defaults_to("unique").example("replicated")),
         ("units", texts("The units that use it; without this key, those of the group and of `all`").example("nginx")),
         ("services", texts("The services that use it; without this key, all on the node").example("site")),
+        (
+            "save",
+            text("Writes a consistent copy into `$MUSTER_BACKUP_FOLDER`, which is backed up instead of the paths")
+                .example("app dump \"$MUSTER_BACKUP_FOLDER\""),
+        ),
+        ("load", text("Replaces the data by what `save` has written").example("app load \"$MUSTER_BACKUP_FOLDER\"")),
+        (
+            "verify",
+            text("Checks a test restore, without touching the live data")
+                .example("test -s \"$MUSTER_RESTORED/srv/uploads/index\""),
+        ),
+        ("identity", text("Prints a line that changes when the data is created anew").example("cat /srv/uploads/id")),
+        (
+            "copy",
+            texts("The paths that backups copy; default: `paths`, or none with `save`")
+                .example("/srv/uploads/originals"),
+        ),
+        ("exclude", texts("Patterns of restic for what they leave out").example("*.tmp")),
+        ("live", flag("Whether the copied paths are restored while the software runs").example(true)),
+        ("owners", owners.defaults_to("names").example("numbers")),
+        ("may_shrink", flag("Whether it is normal that more than half of it goes").example(true)),
+        ("no_backup", text("Why it is not backed up").example("it is copied from the archive")),
     ])
 }
 

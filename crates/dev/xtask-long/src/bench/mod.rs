@@ -67,6 +67,8 @@ enum Name {
     Configure(hosts::configure::Args),
     /// `status` of 100 nodes, compared with version 0.4, and the processor time of idle agents
     Conditions(hosts::conditions::Args),
+    /// A backup and a restore of 100,000 files, compared with plain restic
+    Backups(hosts::backups::Args),
     /// `status` and `up` through a controller that is 50 ms away, compared with `ssh HOST true`
     Team(hosts::team::Args),
     /// The job of `configure` as a playbook, compared with Ansible with Mitogen over SSH
@@ -118,6 +120,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
         Name::Play(play) => ("play", hosts::configure::play(play, &program)?),
         Name::Configure(job) => ("configure", hosts::configure::run(job, &program)?),
+        Name::Backups(backups) => ("backups", hosts::backups::run(backups, &program)?),
         Name::Team(team) => ("team", hosts::team::run(team, &program)?),
         Name::Conditions(conditions) => ("conditions", hosts::conditions::run(conditions, &program)?),
         Name::Sizes(sizes) => ("sizes", nodes::sizes::run(sizes, &program)?),

@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 25] = [
+const PAGES: [(&str, &str); 26] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
@@ -42,6 +42,7 @@ const PAGES: [(&str, &str); 25] = [
     ("hosts", "../guides/existing-machines.md"),
     ("idle", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("image", "../concepts/images.md"),
+    ("backup", "../guides/data-backups.md"),
     ("include", "../guides/cluster-files.md#what-several-clusters-share"),
     ("keep", "../concepts/recipes.md#keep"),
     ("mounts", "../guides/local.md"),

@@ -178,11 +178,11 @@ pub const SOAKS: &[Soak] = &[
         what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: \
                scaling under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. \
                Also builds an image with software from PyPI, an archive and another apt repository, and recovers \
-               Swarm and Kubernetes from the loss of their majority.",
+               Swarm and Kubernetes from the loss of their majority. Backs up, loses and restores five recipes.",
         sources: &[PROGRAM, SANDBOX, RECIPES],
         work: Work::Tests(Tests::new(
             "--workspace --test recipes",
-            &["catalogue::", "tools::", "administration::gislab_", "--skip", "debian_13"],
+            &["catalogue::", "backup_scenario::", "tools::", "administration::gislab_", "--skip", "debian_13"],
         )),
     },
     Soak {
@@ -252,6 +252,14 @@ pub const SOAKS: &[Soak] = &[
                daemons, and hosts that are away.",
         sources: &[PROGRAM, HOSTS, RECIPES],
         work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["failing_machines::"]).at_once(3)),
+    },
+    Soak {
+        name: "data-backups",
+        what: "Backs up data on used hosts with restic: to a disk, SFTP, MinIO and another node. Data goes missing, shrinks and \
+               is replaced; dumps fail; targets vanish, fill up, are locked and damaged. Backups and restores are killed. A \
+               lab with Slurm loses all hosts and its state, and has to return with its files and jobs.",
+        sources: &[PROGRAM, HOSTS, RECIPES, &["crates/core/backup", "crates/services/backup-runner"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["data_backups::"]).at_once(3)),
     },
     Soak {
         name: "team",

@@ -69,12 +69,15 @@ enum ScenarioArg {
     Remove,
     /// Apply the recipe to a cluster that runs the earlier version of `--from`
     Upgrade,
+    /// Back up under load, lose all machines, and restore them; only on request
+    Backup,
 }
 
 impl From<ScenarioArg> for Scenario {
     fn from(arg: ScenarioArg) -> Self {
         match arg {
             ScenarioArg::Create => Self::Create,
+            ScenarioArg::Backup => Self::Backup,
             ScenarioArg::Scale => Self::Scale,
             ScenarioArg::Crash => Self::Crash,
             ScenarioArg::Replace => Self::Replace,

@@ -88,6 +88,24 @@ fn the_guide_s_volume_is_shared_grown_and_shrunk() {
 
 #[test]
 #[ignore = "soak volumes"]
+fn a_volume_is_backed_up_only_while_it_is_mounted_and_is_restored() {
+    let file = "cluster: vms\nprovider: qemu\nsecrets: { vault: 'command:echo a-long-password' }\n\
+                backup: { to: /var/backups/vms, password: vault }\n\
+                groups: { store: { size: 768M } }\nvolumes: { logs: { size: 400M, mount: /srv/logs } }";
+    let setup = with_file(file);
+    setup.muster("up").success();
+    setup.sh("store-1", "echo first >/srv/logs/page");
+    setup.muster("data backups run").success();
+
+    setup.sh("store-1", "umount /srv/logs");
+    assert_ne!(setup.muster("data backups run").code, 0);
+    setup.sh("store-1", "mount /srv/logs && echo second >/srv/logs/page");
+    setup.muster("up --yes --restore store-1").success();
+    setup.sh("store-1", "cd /srv/logs && grep -x first page && grep -x second .before-restore-*/page");
+}
+
+#[test]
+#[ignore = "soak volumes"]
 fn a_node_waits_for_its_volume_and_reports_a_wrong_clock() {
     let file = "cluster: vms\nprovider: qemu\n\
                 groups: { store: { size: 512M, cloud_init: { packages: [lvm2, nfs-kernel-server] } } }";

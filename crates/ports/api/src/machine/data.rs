@@ -27,6 +27,8 @@ pub struct LastingData {
     pub services: Option<BTreeSet<String>>,
     /// Whether it is also absent when only its folder has disappeared.
     pub needs_folder: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_backup: bool,
 }
 
 /// What a node may record as its data instead of the former.

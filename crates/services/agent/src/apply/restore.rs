@@ -43,6 +43,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
     crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
+    restored.note(crate::resources::backups::remove_leftovers(Path::new("/")).err().map(|error| error.to_string()));
 
     restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;
     let (mut homes, had_commands) = earlier.lasting();

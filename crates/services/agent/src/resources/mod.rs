@@ -1,6 +1,7 @@
 //! Processors, memory and volumes of the node: what it has, what it uses, and what the kernel has killed for lack of memory.
 
 pub(crate) mod addresses;
+pub(crate) mod backups;
 pub(crate) mod boot;
 pub(crate) mod facts;
 mod hardware;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use muster_backup::BackupSection;
 use muster_doc::template::Templates;
 use muster_doc::{Diagnostic, SourceMap, Span, Spanned, Tree, codes, suggest};
 use muster_pki::Secrets;
@@ -17,6 +18,7 @@ use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::{listed_machines, sandbox_copy};
 use super::load::{Loader, files_of, with_inventories};
+use super::render::backups::StretchedPasswords;
 use super::{Compiled, Options, Rejected, Retained, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
@@ -37,6 +39,7 @@ pub const SECTIONS: &[KnownSection] = &[
     KnownSection::of::<VpnSection>(),
     KnownSection::of::<Schedules>(),
     KnownSection::of::<Notify>(),
+    KnownSection::of::<BackupSection>(),
 ];
 
 /// Reads a cluster file with the recipes and files that it refers to.
@@ -79,6 +82,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
     override_spec(&mut spec, options.name, retained);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     diagnostics.extend(Notify::check(&spec));
+    diagnostics.extend(BackupSection::check(&spec));
     let volumes = volumes::read(&mut spec, &mut diagnostics);
     let volumes = sandbox_copy::isolate(&mut spec, volumes, options);
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
@@ -106,6 +110,8 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
             let server = listed_machines::describe(&mut ready, (&spec, group), listed, &mut diagnostics);
             servers.extend(server.map(|server| (group.name.clone(), server)));
         }
+        let is_local = factory.is_some_and(|factory| factory.machine_kind().is_local);
+        std::sync::Arc::make_mut(&mut ready.for_owner).backups.is_local = is_local;
         check_settings(&ready, options, &mut diagnostics);
         groups.insert(group.name.clone(), ready);
     }
@@ -142,6 +148,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         last_view: LastView::default(),
         wanted_secrets,
         secrets: Secrets::default(),
+        stretched_passwords: StretchedPasswords::default(),
         derived: None,
         reading: reading(options),
         folders: folders.clone(),

@@ -104,6 +104,14 @@ impl NodeValue {
         }
     }
 
+    /// Whether it has Red Hat's packages. The rendering waits for its facts.
+    pub(super) fn is_redhat(&self) -> bool {
+        if self.facts.is_none() {
+            note_missing(&self.name);
+        }
+        self.facts.as_ref().is_some_and(|facts| facts.family == "redhat")
+    }
+
     /// Whether its address and facts are known.
     pub(super) fn has_joined(&self) -> bool {
         !self.addresses.is_empty() && self.facts.is_some()

@@ -117,6 +117,7 @@ impl<'a> ClusterBuilder<'a> {
             last_view: LastView::default(),
             wanted_secrets: BTreeMap::new(),
             secrets: Secrets::default(),
+            stretched_passwords: super::render::backups::StretchedPasswords::default(),
             derived: None,
             host_lists: BTreeMap::new(),
             inventories: Vec::new(),

@@ -53,6 +53,8 @@ pub(super) struct Group {
     pub(super) certificates: Vec<(usize, Prepared)>,
     /// The same for the observed places of data.
     pub(super) data: Vec<(usize, Prepared)>,
+    /// The same for how data is backed up.
+    pub(super) backups: Vec<(usize, Prepared)>,
     /// `without_login`, `closes` and `starts` of its recipes.
     declarations: Vec<Part>,
     /// Known after the trial rendering.
@@ -140,6 +142,7 @@ impl Group {
             hooks: Vec::new(),
             certificates: Vec::new(),
             data: Vec::new(),
+            backups: Vec::new(),
             declarations: Vec::new(),
             open_ports: BTreeSet::new(),
             for_owner: Arc::default(),
@@ -307,6 +310,9 @@ impl GroupBuilder<'_, '_> {
             given.hooks.extend(work::hooks(spec.span).map(|(kind, hook)| (0, kind, hook)));
         }
         given.certificates.extend(spec.certificates.clone().map(|tree| (0, tree)));
+        let backup_port = muster_backup::BackupSection::port_of(self.spec, spec);
+        given.ports.extend(backup_port);
+        given.keep |= backup_port.is_some();
         let ports = [spec.ports.clone(), given.ports].concat();
         given.for_owner.lifts_protection = spec.keep == Some(false);
         given.for_owner.ports = ports.iter().copied().collect();
@@ -327,6 +333,7 @@ impl GroupBuilder<'_, '_> {
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
             certificates: self.prepare_each(given.certificates),
             data: self.prepare_each(given.data),
+            backups: self.prepare_each(given.backups),
             declarations: self.parts(given.declarations),
             open_ports: BTreeSet::new(),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),

@@ -52,10 +52,11 @@ pub use merge::merge as merge_cloud_configs;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
 pub use render::addresses::OtherAddresses;
+pub use render::backups::BackupTarget;
 pub use render::survey::{Survey, SurveyedNode};
 pub(crate) use render::written;
 pub use types::{
-    DeclaredData, DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, RecipeSettings,
+    Coverage, DeclaredData, DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, RecipeSettings,
     RenderFault, Rendered, Source,
 };
 pub use values::NodeValues;
@@ -126,6 +127,7 @@ pub struct Compiled {
     /// Secrets that recipes of the file declare, as `recipe/name`.
     wanted_secrets: BTreeMap<String, SecretShape>,
     secrets: Secrets,
+    stretched_passwords: render::backups::StretchedPasswords,
     /// Set once the cluster is open.
     derived: Option<render::derived::DerivedSecrets>,
     /// The options with which it was read.

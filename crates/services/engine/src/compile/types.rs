@@ -93,6 +93,8 @@ pub struct RecipeSettings {
     pub volumes: Vec<muster_volume::Definition>,
     /// In the order of the hooks of the kind `FindData`.
     pub data: Vec<DeclaredData>,
+    /// Known after the trial rendering.
+    pub backups: Coverage,
     /// Whether the group itself has `keep: false`, which alone ends the protection of existing machines.
     pub lifts_protection: bool,
     /// The ports on which its nodes listen.
@@ -102,6 +104,31 @@ pub struct RecipeSettings {
     pub origins: muster_api::Origins,
     /// By the names of those of its recipes that list systems.
     pub systems: BTreeMap<String, SupportedSystems>,
+}
+
+/// Which lasting data of a group is backed up, by key. Its volumes have the keys `volume/NAME`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Coverage {
+    /// Each with whether one member restores it for all.
+    pub covered: BTreeMap<String, bool>,
+    /// Each with the reason, which is empty if the file has no backups.
+    pub uncovered: BTreeMap<String, String>,
+    /// The full names of the secrets that are stored with that data.
+    pub secrets: BTreeSet<String>,
+    /// Whether its machines are on the owner's computer, so that nobody expects backups of them.
+    pub is_local: bool,
+}
+
+impl Coverage {
+    pub(crate) const VOLUME: &str = "volume/";
+}
+
+impl DesiredNode {
+    /// The keys of the data and volumes that it backs up.
+    pub fn backed_up(&self) -> impl Iterator<Item = &String> {
+        let is_own = |name: &str| self.recipes.volumes.iter().any(|it| it.name == name && it.node == self.name);
+        self.recipes.backups.covered.keys().filter(move |key| key.strip_prefix(Coverage::VOLUME).is_none_or(is_own))
+    }
 }
 
 /// An entry of `data` of a recipe or a group.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_api::data::DataState;
 use muster_api::{MOUNTS_PART, MountState, StatusReply, VolumeMount};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Verb};
 use muster_provider::MachineState;
@@ -9,6 +10,7 @@ use muster_store::NodeRecord;
 use muster_types::{DataClaim, DataKind, DataStage, GroupName, NodeName, ResourceKind};
 use serde::Deserialize as _;
 
+use crate::agents::link::Replies;
 use crate::compile::{DeclaredData, DesiredNode};
 use crate::inspect::observe::Observation;
 
@@ -89,6 +91,40 @@ pub(crate) fn missing_data(reply: &StatusReply) -> Option<(String, String)> {
             reply.node
         ),
     ))
+}
+
+/// The keys of the data that an agent misses.
+pub(crate) fn absent_data(reply: &StatusReply) -> BTreeSet<String> {
+    let problems = reply.data().into_iter().flat_map(|report| report.problems);
+    problems.filter(|problem| problem.state != DataState::Unknown).map(|problem| problem.key).collect()
+}
+
+/// One of these nodes that has a copy of the node's replicated data, according to its agent.
+pub(crate) fn intact_replica<'a>(
+    record: &NodeRecord,
+    key: &str,
+    mut members: impl Iterator<Item = &'a NodeName>,
+    replies: &Replies,
+) -> Option<&'a NodeName> {
+    record.data.claims.get(key).filter(|claim| claim.kind == DataKind::Replicated)?;
+    let has_copy = |reply: &StatusReply| {
+        let is_declared = reply.data().is_some_and(|report| report.declared.iter().any(|data| data.key == key));
+        is_declared && !absent_data(reply).contains(key)
+    };
+    members.find(|node| **node != record.name && replies.get(*node).is_some_and(|it| it.as_ref().is_ok_and(has_copy)))
+}
+
+/// Adds the way back from a backup to the remedy for missing data.
+pub(crate) fn with_offer(remedy: &str, node: &NodeName, offers: bool) -> String {
+    if offers { format!("{remedy}; if it is lost, run `muster up --restore {node}`") } else { remedy.to_owned() }
+}
+
+/// The nodes of the record's group.
+pub(crate) fn members_of<'a>(
+    record: &'a NodeRecord,
+    observation: &'a Observation,
+) -> impl Iterator<Item = &'a NodeName> {
+    observation.records.values().filter(|other| other.group == record.group).map(|other| &other.name)
 }
 
 /// A recipe gains files over time, and shares single ones with other recipes, so the majority decides.

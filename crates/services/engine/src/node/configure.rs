@@ -29,6 +29,7 @@ use crate::node::volumes::presence;
 use crate::node::{checks, owner_tasks, turns};
 use crate::planning::change_rules::gate;
 use crate::recovery::lineage;
+use crate::resources::backups::restore::NodeRestore;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
 use crate::run::rollout::node::begin_trial;
@@ -85,11 +86,27 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
+    let restore = NodeRestore::pending(node)?;
     Box::pin(presence::require_data(node, &rendered)).await?;
     Box::pin(gate::pass(node, &link, &rendered)).await?;
+    if let Some(restore) = &restore {
+        // Its units must not start on empty places.
+        node.tally.has_staged = true;
+        Box::pin(restore.hold_units(node)).await?;
+        Box::pin(apply(node, &link, &NodeRestore::without_units(&rendered), Reloads::IfChanged)).await?;
+        Box::pin(restore.put_files(node)).await?;
+    }
     let begun = Instant::now();
     apply(node, &link, &rendered, Reloads::IfChanged).await?;
-    if checks::needs_reload(node) {
+    if let Some(restore) = &restore {
+        if node.record.document_hash.is_none() {
+            checks::run_checks(node, &link, &rendered).await?;
+        }
+        Box::pin(restore.load(node)).await?;
+        // The accounts and passwords of the file take the place of the restored ones.
+        Box::pin(apply(node, &link, &rendered, Reloads::Always)).await?;
+        Box::pin(restore.finish(node)).await?;
+    } else if checks::needs_reload(node) {
         // The first run has restored missing files and services, which commands such as `systemctl reload` need.
         apply(node, &link, &rendered, Reloads::Always).await?;
     }

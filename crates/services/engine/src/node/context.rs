@@ -91,6 +91,7 @@ pub(crate) enum Source {
 }
 
 /// Steps are functions of their modules that take this.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct NodeRun<'a> {
     pub(crate) run: &'a Run<'a>,
     pub(crate) action: &'a Action,
@@ -107,6 +108,8 @@ pub(crate) struct NodeRun<'a> {
     pub(crate) tally: Tally,
     /// It was about to be removed; its record keeps this state until it is ready or removed.
     pub(crate) leaving: bool,
+    /// Whether its data is being restored from backups.
+    pub(crate) is_restored: bool,
     /// Whether it had failed in an earlier run.
     pub(crate) has_failed: bool,
     /// Why its machine does not fully match the file, although it works; empty if it does.
@@ -151,6 +154,7 @@ impl<'a> NodeRun<'a> {
             },
             extras: part.extras,
             leaving,
+            is_restored: false,
             has_failed,
             outdated: String::new(),
             is_starting: false,

@@ -73,7 +73,8 @@ pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     }
     let link = node.link()?;
     let sending = async {
-        if missing(&*link, &endings).await?.is_some() {
+        // Restored homes may have the keys again.
+        if node.is_restored || missing(&*link, &endings).await?.is_some() {
             let login = login_to_keep(config, &node.record, node.desired.and_then(host_of)).await;
             link.ask(&END_ACCESS, &EndAccess { endings: endings.clone(), login, sessions: Vec::new() }).await?;
         }

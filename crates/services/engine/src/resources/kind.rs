@@ -33,6 +33,8 @@ kinds! {
     Configuration,
     /// What recipes and validators say about the changes of nodes.
     Checks,
+    /// The repositories for backups of data. Restores are planned after all kinds, whose entries they change.
+    Backups,
     Expiry,
     Hosts,
     /// The saved cluster file with its secrets, and the backups of the state.

@@ -3,6 +3,7 @@
 //! Each kind returns its entries together with the orders that carry them out, and a run has nothing but those orders.
 
 mod access;
+pub mod backups;
 mod boot;
 mod checks;
 mod closings;
@@ -45,6 +46,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         Kind::Access => Some(&access::AccessSettings),
         Kind::Configuration => Some(&configuration::Configuration),
         Kind::Checks => Some(&checks::Checks),
+        Kind::Backups => Some(&backups::Backups),
         Kind::Expiry => Some(&expiry::ClusterExpiry),
         Kind::Hosts
         | Kind::State
@@ -84,6 +86,10 @@ impl Engine {
             prepared.warnings.extend(planned.warnings);
             prepared.orders.extend(planned.orders);
         }
+
+        let orders =
+            backups::plan_with_others(PlanInputs { engine: self, desired_state, prepared: &prepared }, &mut changes)?;
+        prepared.orders.extend(orders);
 
         let kept = configuration::kept_after(&self.config, &prepared, &changes);
         let known = configuration::kept_now(&self.config, &prepared.replies);

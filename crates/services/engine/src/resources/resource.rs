@@ -107,7 +107,7 @@ pub(crate) struct HealthInputs<'a> {
 
 impl SelectedProvider {
     /// Whether its machines and their networks outlive the cluster.
-    pub(crate) fn keeps_machines(&self) -> bool {
+    pub fn keeps_machines(&self) -> bool {
         let capabilities = self.capabilities();
         capabilities.existing_hosts.is_some() || capabilities.network_boot.is_some() || self.name() == INVITED
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use muster_api::EventBody;
-use muster_plan::{Action, Plan, Policy, Verb};
+use muster_plan::{Action, BackupPolicy, Plan, Policy, Verb};
 use muster_store::{ClusterRecord, Reading};
 use muster_types::{NodeName, Phase, Timestamp};
 use tokio_util::sync::CancellationToken;
@@ -188,8 +188,9 @@ impl Engine {
         if !may_be_behind || parts.interrupted || !is_ready {
             return Ok(parts);
         }
-        // The requested replacements are done.
-        let policy = Policy { replace: BTreeSet::new(), ..self.config.policy.clone() };
+        // The requested replacements and restores are done.
+        let policy =
+            Policy { replace: BTreeSet::new(), backups: BackupPolicy::default(), ..self.config.policy.clone() };
         let again = self.prepare_by(desired_state, PlanOptions::new(policy, &requested)).await?;
         if again.plan.is_empty() || !again.plan.destroys_beyond(&approved).is_empty() {
             return Ok(parts);

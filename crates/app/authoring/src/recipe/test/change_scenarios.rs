@@ -178,7 +178,7 @@ impl<'a> Changes<'a> {
 
     async fn create_again(&mut self, cluster: &Tree) -> Step {
         self.is_fresh = false;
-        self.trial.muster(&["down"]).await?;
+        self.trial.muster(&["down", "--delete-backups"]).await?;
         self.trial.write_file(cluster)?;
         self.trial.muster(&["up", &self.trial.file]).await
     }

@@ -241,8 +241,9 @@ impl FilePlan<'_> {
         backlog::write(&pki, &expected.during_run())?;
         let policy = runner.engine.policy().clone();
         let is_excluded = |node: &muster_types::NodeName| policy.excludes(node);
-        Box::pin(skipped::revoke(runner.engine, cluster, &before, (expected.during_run(), is_excluded), context))
-            .await?;
+        let waits = muster_engine::backups::begins_with_backup(prepared.plan());
+        let is_due = |node: &muster_types::NodeName| waits || is_excluded(node);
+        Box::pin(skipped::revoke(runner.engine, cluster, &before, (expected.during_run(), is_due), context)).await?;
         version.begin(runner.engine, &prepared, &before)?;
         if prepared.reverts_on_failure() {
             secrets::store_for_rollout(compiled, context)?;

@@ -59,6 +59,8 @@ pub(super) struct FromRecipes {
     pub(super) certificates: Vec<(usize, Tree)>,
     /// The observed places of lasting data, each with the `key` of its entry.
     pub(super) data: Vec<(usize, Tree)>,
+    /// The same for how it is backed up.
+    pub(super) backups: Vec<(usize, Tree)>,
     /// `without_login`, `closes` and `starts`, each as a mapping with that key.
     pub(super) declarations: Vec<Piece>,
     pub(super) for_owner: RecipeSettings,
@@ -239,7 +241,9 @@ impl FromRecipes {
             return;
         }
         let key = Tree::text(declared.key.as_str(), data.script.span);
-        self.data.extend(data.observed.clone().map(|tree| (at, pieces::with_key(tree, "key", Some(key)))));
+        let with_key = |tree| (at, pieces::with_key(tree, "key", Some(key.clone())));
+        self.data.extend(data.observed.clone().map(with_key));
+        self.backups.extend(data.backup.clone().map(with_key));
         self.for_owner.data.push(declared);
         let hook = HookSpec { on: None, each: false, command: data.script.clone(), timeout: FIND_TIMEOUT };
         self.hooks.push((at, HookKind::FindData, hook));

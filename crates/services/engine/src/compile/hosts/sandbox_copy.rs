@@ -53,7 +53,7 @@ pub(in crate::compile) fn isolate(
     }
 
     // Tasks of schedules would run on the workers of real clusters.
-    for key in [Schedules::KEY, Notify::KEY, Volumes::KEY, VpnSection::KEY] {
+    for key in [Schedules::KEY, Notify::KEY, muster_backup::BackupSection::KEY, Volumes::KEY, VpnSection::KEY] {
         spec.blocks.remove(key);
     }
     spec.blocks.entry(LOCAL.to_owned()).and_modify(remove_uplink);

@@ -15,6 +15,7 @@ use crate::compile::group::{Group, Part};
 use crate::compile::{Compiled, DeclaredData};
 
 /// The units of a node, each after the name of its recipe or `DeclaredData::GROUP`.
+#[derive(Default)]
 pub(super) struct Units(Vec<(String, String)>);
 
 impl Units {

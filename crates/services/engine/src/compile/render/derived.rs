@@ -55,6 +55,13 @@ impl DerivedSecrets {
         Self { redactor, examined: Mutex::default() }
     }
 
+    /// For a value that the compiler itself has derived.
+    pub(super) fn hide(&self, value: &Redacted<String>) {
+        if self.examined.lock().insert(value.expose().clone()) {
+            self.redactor.add_derived(vec![value.clone()]);
+        }
+    }
+
     /// Compares the texts that a rendering has `inserted` with those of `render_again`. If that fails with the other
     /// secrets, it inserts less, and so more counts as derived; `is_public` limits this.
     pub(super) fn examine(

@@ -31,6 +31,7 @@ impl Compiled {
         let mut found = Vec::new();
         let mut following = Vec::new();
         let view = self.view(&members);
+        found.extend(self.record_coverage(&view));
         for (name, group) in tried {
             let hooks = self.groups.get(&group).map_or(&[][..], |group| &group.hooks);
             // Only a plan has the answers of a survey.

@@ -1,6 +1,7 @@
 //! Renders the configuration of one node when the addresses that its templates use are known.
 
 pub(super) mod addresses;
+pub(super) mod backups;
 mod certificates;
 mod data;
 pub(super) mod derived;
@@ -159,6 +160,15 @@ impl Compiled {
         };
         let mut config = self.config(name, group, agent.min(newest), render, &mut out);
         origins.data = self.lasting_data(group, index, scope, &units, &mut out);
+        if let Some(target) = self.backup_target() {
+            let data = self.backup_definitions(group, name, scope, &origins.data, &mut out).covered;
+            for lasting in &mut origins.data {
+                lasting.has_backup = data.iter().any(|data| data.key == lasting.key);
+            }
+            if let Some(part) = self.backup_part(&target, (&node, view), data, &config) {
+                config = merge::merge(config, part, &mut out);
+            }
+        }
         origins.joined_users = users::join(&mut config, &user_lists);
         origins.commands = origins::commands(&config, &self.sources);
         origins.edits_in_place = group.host(index).is_some() && agent > StepsVersion::with_scripts();

@@ -10,7 +10,7 @@ use muster_stdx::Backoff;
 use muster_types::Phase;
 
 use crate::compile::Rendered;
-use crate::inspect::held_data::missing_data;
+use crate::inspect::held_data::{intact_replica, missing_data, with_offer};
 use crate::inspect::observe::volumes_of;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
@@ -19,8 +19,11 @@ use crate::run::retry::Tries;
 /// As long as systemd waits for a device at a boot.
 const MOUNT_WAIT: Duration = Duration::from_secs(90);
 
-/// What `node accept-data` allows on this node.
+/// What `node accept-data` or a restore allows on this node.
 pub(crate) fn acceptance(node: &NodeRun<'_>) -> Option<Acceptance> {
+    if node.is_restored {
+        return Some(Acceptance::Anything);
+    }
     let policy = &node.run.config.policy;
     let extent = if policy.allow_destroy.contains(node.name()) { Acceptance::Anything } else { Acceptance::Moved };
     (policy.accepts_data && policy.asks_for(node.name())).then_some(extent)
@@ -44,7 +47,11 @@ pub(crate) async fn require_data(node: &mut NodeRun<'_>, rendered: &Rendered) ->
         return wait_until_mounted(node, rendered).await;
     }
     node.tries = Tries::new(None);
-    Err(Fault { is_untouched: true, ..Fault::new(problem.cause, problem.remedy) }.into())
+    let has_backup = report.declared.iter().any(|data| data.key == problem.key && data.has_backup);
+    let members = node.run.state.nodes_of(&node.record.group).iter();
+    let replica = intact_replica(&node.record, &problem.key, members, node.run.replies);
+    let remedy = with_offer(&problem.remedy, node.name(), has_backup && replica.is_none());
+    Err(Fault { is_untouched: true, ..Fault::new(problem.cause, remedy) }.into())
 }
 
 /// Also copies the identity of the data into the node's record.

@@ -7,6 +7,7 @@ use muster_api::{Condition, HealthState};
 use muster_types::ResourceKind;
 
 use crate::compile::Compiled;
+use crate::inspect::held_data::{intact_replica, members_of, with_offer};
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data};
 use crate::resources::resource::HealthInputs;
@@ -27,8 +28,10 @@ pub(super) fn of_places(inputs: HealthInputs<'_>) -> Vec<Condition> {
                 _ if problem.state == DataState::Unknown => HealthState::Unknown,
                 _ => HealthState::Failed,
             };
-            conditions
-                .push(Condition::new(ResourceKind::Data, name, state, &problem.cause).with_remedy(&problem.remedy));
+            let replica = (inputs.observation.records.get(node))
+                .and_then(|it| intact_replica(it, &data.key, members_of(it, inputs.observation), inputs.replies));
+            let remedy = with_offer(&problem.remedy, node, data.has_backup && replica.is_none());
+            conditions.push(Condition::new(ResourceKind::Data, name, state, &problem.cause).with_remedy(remedy));
         }
     }
     conditions

@@ -19,6 +19,8 @@ use crate::planning::handovers::Handovers;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
 
+pub(in crate::resources) const LOST: &str = "the machine with its only copy is gone, and a new one starts without it";
+
 pub(in crate::resources) struct Found {
     pub(super) foreign: Vec<ForeignData>,
     /// The entries for the data that hosts keep although they are set up anew.
@@ -166,8 +168,7 @@ fn protected_only_by_claims(record: &NodeRecord, of_group: &DesiredNode) -> Vec<
 }
 
 pub(in crate::resources) fn lost(kind: ResourceKind, name: String, node: &NodeName) -> ResourceChange {
-    let reason = "the machine with its only copy is gone, and a new one starts without it";
-    ResourceChange::new(ResourceVerb::Remove, kind, name, reason).destroying_data_of(node)
+    ResourceChange::new(ResourceVerb::Remove, kind, name, LOST).destroying_data_of(node)
 }
 
 /// The node that stopped last has the newest data, and stopped nodes cannot forget a member.

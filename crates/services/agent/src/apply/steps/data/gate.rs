@@ -21,6 +21,7 @@ use crate::apply::steps::context::blocking;
 use crate::apply::steps::undo::fstab::device_path;
 use crate::apply::steps::{Context, StepError};
 use crate::apply::subprocess::StepLog;
+use crate::resources::backups::remove_leftovers;
 
 impl Worker {
     /// Gives the units of the document their guards. After a boot, those alone protect the data.
@@ -89,6 +90,9 @@ impl Worker {
     }
 
     pub(in crate::apply) async fn record_data(&self) -> Result<(), Stop> {
+        if let Err(error) = remove_leftovers(&self.shared.machine.inside("/")) {
+            self.run.warn(format!("files of its former backups remain: {error}"));
+        }
         if self.mode == Mode::Boot || self.shared.data.record().declared.is_empty() {
             return Ok(());
         }

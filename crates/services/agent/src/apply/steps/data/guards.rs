@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_api::data::LastingData;
+use muster_backup::{INCOMPLETE, STATE_FOLDER};
 use muster_cloudinit::host::DATA_FUNCTIONS;
 use muster_stdx::write_atomic;
 use muster_types::PlaceIdentity;
@@ -70,6 +71,12 @@ impl<'a> Guards<'a> {
                 users.push(format!("unit:{}", unit.split('@').map(quote).collect::<Vec<_>>().join(wildcard(&unit))));
                 let mounts = places.iter().filter_map(|place| mount_unit(place.recorded.as_ref()?));
                 mounts_by_unit.entry(unit).or_default().extend(mounts);
+            }
+            if data.has_backup {
+                let marker = format!("{STATE_FOLDER}/{INCOMPLETE}/{}", data.key);
+                let check = format!("[ ! -e {marker} ] || {{ echo 'its restore has not finished' >&2; exit 1; }}");
+                users.push(format!("unit:{}", muster_backup::guard_name(&data.key)));
+                lines.push(format!("case $1:$2 in {}) {check} ;; esac\n", users.join(" | ")));
             }
             for place in places.iter().filter(|_| !users.is_empty()) {
                 lines.push(format!("case $1:$2 in {}) {} ;; esac\n", users.join(" | "), place.call("require")));

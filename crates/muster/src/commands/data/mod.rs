@@ -1,5 +1,7 @@
 //! `muster data`: lists, reads, compares and removes files in storage systems.
 
+mod backups;
+
 use futures_util::TryStreamExt as _;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
@@ -18,7 +20,7 @@ use serde::Serialize;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::storage::{failure, open};
 
-/// List, read, compare and remove files in storage systems
+/// List, read, compare and remove files in storage systems; manage backups of data
 ///
 /// A URL begins with s3://, s3+https://, swift://, sftp://, https:// or davs://. `muster copy` copies them.
 #[derive(Debug, clap::Args)]
@@ -72,6 +74,9 @@ enum Verb {
         #[arg(long, value_name = "PATTERN")]
         exclude: Vec<String>,
     },
+    /// Make, list and test the backups that `backup` in the cluster file sets up
+    #[command(subcommand, after_help = "Examples:\n  muster data backups ls\n  muster data backups test")]
+    Backups(backups::Verb),
 }
 
 /// Files and folders that were listed, created or removed.
@@ -110,8 +115,11 @@ documents! {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::UseNodes(9)),
-    documents: &[DOCUMENTS],
-    execution: |_| Execution { ends_with_reader: true, ..Execution::new(Route::Here) },
+    documents: &[DOCUMENTS, muster_operations::backup::data::DOCUMENTS],
+    execution: |args| match &args.verb {
+        Verb::Backups(verb) => verb.execution(),
+        _ => Execution { ends_with_reader: true, ..Execution::new(Route::Here) },
+    },
     run: Run::Command(|args, context| Box::pin(run(args.verb, context))),
 };
 
@@ -128,6 +136,7 @@ async fn run(verb: Verb, context: &CommandContext) -> Result<ExitStatus, Failure
             place.make_folder().await.map_err(failure)?;
             vec![place.stat().await.map_err(failure)?]
         }
+        Verb::Backups(verb) => return verb.run(context).await,
         Verb::Cat { url } => return print(&open(&url, context)?, context).await,
         Verb::Check { source, target, exclude } => return check(&source, &target, &exclude, context).await,
     };

@@ -1,0 +1,85 @@
+//! The scenario `backup` passes a recipe whose data returns, and fails others.
+
+use std::time::Duration;
+
+use muster_testkit::{Sandbox, program, require_nodes};
+
+const RECIPE: &str = r#"
+name: ledger
+data:
+  rows:
+    paths: /srv/ledger
+    save: cp /srv/ledger/rows "$MUSTER_BACKUP_FOLDER"
+    load: cp "$MUSTER_BACKUP_FOLDER/rows" /srv/ledger
+    verify: grep -x stored "$MUSTER_BACKUP_FOLDER/rows"
+cloud_init: { runcmd: ["mkdir -p /srv/ledger; touch /srv/ledger/rows"] }
+test:
+  cluster: { groups: { book: { recipe: ledger, image: debian-12 } } }
+  write: { on: book-1, command: echo stored > /srv/ledger/rows }
+  verify: { on: book-1, command: grep -x stored /srv/ledger/rows, timeout: 3s }
+  backup:
+    verify: { on: book-1, command: "! grep -x later /srv/ledger/rows", timeout: 3s }
+    change: { on: book-1, command: echo later >> /srv/ledger/rows }
+"#;
+const LOAD: &str = r#"cp "$MUSTER_BACKUP_FOLDER/rows" /srv/ledger"#;
+const TEST: [&str; 5] = ["recipe", "test", "ledger", "--only=backup", "--json"];
+
+#[test]
+#[ignore = "soak recipes"]
+fn data_must_return_to_new_machines_and_replace_newer_data() {
+    require_nodes();
+    let sandbox = Sandbox::new(program!()).with_images();
+    let failure = |load: &str| {
+        sandbox.write("recipes/ledger/recipe.yaml", &RECIPE.replace(LOAD, load));
+        let report = sandbox.start(&TEST).wait_within(Duration::from_mins(20)).json();
+        assert_eq!(report["scenarios"][1]["scenario"], "backup", "{report}");
+        report["scenarios"][1]["failure"].as_str().map(|text| text.lines().next().unwrap().to_owned())
+    };
+
+    assert_eq!(failure(LOAD), None);
+    assert_eq!(failure("exit 0").unwrap(), "this failed on book-1: grep -x stored /srv/ledger/rows");
+    let appends = r#"cat "$MUSTER_BACKUP_FOLDER/rows" >> /srv/ledger/rows"#;
+    assert_eq!(failure(appends).unwrap(), "this failed on book-1: ! grep -x later /srv/ledger/rows");
+    assert_eq!(sandbox.muster(&["ls", "--json"]).success().json()["clusters"].to_string(), "[]");
+}
+
+#[test]
+#[ignore = "soak recipes"]
+fn a_machine_with_backups_is_deleted_only_on_request() {
+    require_nodes();
+    let sandbox = Sandbox::new(program!()).with_images();
+    let file = "cluster: lab\nsecrets: { vault: 'command:echo a-long-password' }\n\
+                backup: { to: 'node://store-1/srv/backups', password: vault }\n\
+                groups: { wiki: { image: debian-12, data: { pages: { paths: /srv/wiki } } }, store: { image: debian-12 } }\n";
+    sandbox.write("cluster.yaml", file);
+    sandbox.start(&["up", "--yes"]).wait_within(Duration::from_mins(20)).success();
+
+    for (line, text) in [
+        ("up --yes --replace store-1", "--allow-destroy=store-1"),
+        ("up --yes --replace store-1 --allow-destroy store-1 --restore wiki-1", "would be deleted"),
+        ("down --yes", "--delete-backups"),
+    ] {
+        let output = sandbox.muster(&line.split(' ').collect::<Vec<_>>());
+        assert!(output.code != 0 && output.to_string().contains(text), "{output}");
+    }
+    assert!(sandbox.muster(&["down", "--dry-run"]).success().stdout.contains("node://store-1/srv/backups/lab/wiki"));
+    sandbox.muster(&["down", "--yes", "--delete-backups"]).success();
+}
+
+#[test]
+fn a_test_that_any_restore_would_pass_is_refused() {
+    let sandbox = Sandbox::new(program!());
+    let refused = sandbox.muster(&["recipe", "test", "memcached", "--only=backup"]).exits(64);
+    assert!(refused.stderr.contains("no lasting data"), "{refused}");
+
+    sandbox.write("recipes/ledger/recipe.yaml", &RECIPE.replace("  write:", "  load:"));
+    let refused = sandbox.muster(&TEST[..4]).exits(64);
+    assert!(refused.stderr.contains("stores or reads no data"), "{refused}");
+}
+
+/// A cluster file cannot name the file of a built-in recipe.
+#[test]
+fn the_example_dumps_postgresql_as_the_recipe_does() {
+    let read = |path: &str| fs_err::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    assert_eq!(read("examples/intranet/postgresql-dump.sh"), read("recipes/galaxy/postgresql-dump.sh"));
+}

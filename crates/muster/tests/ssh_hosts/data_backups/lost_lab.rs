@@ -1,0 +1,88 @@
+//! All hosts and the state are lost. The cluster file, the password and the target bring the cluster back.
+
+use super::{PACKAGES, Site};
+use crate::lab::assert_says;
+use crate::systems;
+
+const RECIPE: &str = "name: safe
+secrets: { key: , other: }
+data: { notes: { paths: /srv/notes, secrets: key } }
+files:
+  /etc/safe.key: { template: key.j2, mode: '0600' }
+  /etc/safe.other: { template: other.j2, mode: '0600' }
+  /srv/notes: { folder: true }
+";
+
+fn lose_everything(site: &Site, hosts: &[&str]) {
+    for host in hosts.iter().map(|name| site.lab.hosts.host(name)) {
+        host.reinstall();
+        host.accept_host_key();
+    }
+    site.lab.sandbox.use_state_home("new-laptop");
+}
+
+#[test]
+#[ignore = "soak data-backups"]
+fn slurm_returns_with_its_users_files_and_jobs() {
+    let site = Site::with(3, &[systems::SLURM, PACKAGES]);
+    let groups =
+        "groups: { head: { recipe: slurm/head, hosts: [a1] }, compute: { recipe: slurm/compute, hosts: [a2] } }";
+    let vars = "vars: { users: [{ name: bob, uid: 2001 }, { name: eve, uid: 2002 }] }";
+    site.describe("to: 'sftp://plain@10.91.0.13/data/backups'", &format!("{vars}\n{groups}"));
+    site.authorise_on("a3", &site.fails("up --yes", &["refuses the key"]));
+    site.run("up --yes").success();
+    let job = |name: &str| {
+        format!("su - bob -c \"timeout 200 sbatch --parsable --wait -J {name} --wrap 'echo result >{name}'\"")
+    };
+    let first = site.on("a2", &job("before"));
+    site.on("a1", "setfacl -m u:eve:r ~bob/before; until sacct -anP -o state | grep COMPLETED; do sleep 1; done");
+    site.run("data backups run").success();
+    site.run("data backups test").success();
+
+    lose_everything(&site, &["a1", "a2"]);
+    assert_says(&site.run("up --yes --restore *").success(), &["knows no revocations"]);
+    assert_eq!(
+        site.on("a1", "stat -c %U ~bob ~bob/before; getfacl -cp ~bob/before | grep eve"),
+        "bob bob user:eve:r--"
+    );
+    assert_eq!(site.on("a2", "su - bob -c 'cat before'"), "result");
+    assert_eq!(
+        site.on("a1", "sacct -u bob -XnP -S now-1days -o jobid,jobname,state"),
+        format!("{first}|before|COMPLETED")
+    );
+    assert!(site.on("a2", &job("after")).parse::<u32>().unwrap() > first.parse().unwrap());
+    site.run("data backups run").success();
+    site.run("status").success();
+}
+
+#[test]
+#[ignore = "soak data-backups"]
+fn the_secrets_of_data_return_with_it_but_not_the_key_of_the_ca() {
+    let site = Site::new(1);
+    site.lab.sandbox.write("recipes/safe/recipe.yaml", RECIPE);
+    site.lab.sandbox.write("recipes/safe/key.j2", "{{ secrets.key }}\n");
+    site.lab.sandbox.write("recipes/safe/other.j2", "{{ secrets.other }}\n");
+    site.describe("to: /data/backups", "groups: { safe: { recipe: safe, hosts: [a1] } }");
+    site.run("up --yes").success();
+    let key = site.on("a1", "echo note >/srv/notes/note; cat /etc/safe.key");
+    site.on("a1", r#"sed -i 's|"safe/key":|"safe/other": "from-the-node", &|' /etc/muster/backup.json"#);
+    site.run("data backups run").success();
+    let record =
+        site.restic("a1", "/data/backups/lab/safe", "dump --tag muster-record latest muster-record.json; sync");
+    assert!(record.contains(&key) && !record.contains("PRIVATE KEY"), "{record}");
+
+    // The blank cluster backs up its emptiness before anybody thinks of the restore.
+    lose_everything(&site, &["a1"]);
+    site.lab.sandbox.write("vault", "not-the-password-of-the-user");
+    site.fails("up --yes", &["the password does not open"]);
+    site.lab.sandbox.write("vault", super::PASSWORD);
+    site.run("up --yes").success();
+    site.run("data backups run --prune").success();
+    site.expect("failed", "created anew");
+
+    let output = site.run("up --yes --restore safe-1").success();
+    assert!(!output.to_string().contains(&key), "{output}");
+    assert_eq!(site.on("a1", "cat /srv/notes/note /etc/safe.key"), format!("note {key}"));
+    assert!(record.contains("from-the-node") && site.on("a1", "cat /etc/safe.other") != "from-the-node");
+    site.run("plan --detailed-exitcode").success();
+}

@@ -1,0 +1,129 @@
+//! Runs the commands of recipes, and the agent's check of data.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Seek as _};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use muster_backup::{Definition, Fault, guard_name};
+use muster_cloudinit::host::{DATA_FUNCTIONS, data_place};
+
+use crate::Node;
+use crate::files::free_bytes;
+
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The agent writes it.
+const GUARD: &str = "/var/lib/muster/apply/require-data.sh";
+const LINE_LETTERS_MAX: usize = 500;
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+
+/// The same for the timer and the owner.
+pub(crate) fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env("PATH", SEARCH_PATH).env("HOME", "/root").current_dir("/").stdin(Stdio::null());
+    command
+}
+
+/// The lines that a program has written to this file, each of limited length.
+pub(crate) fn lines_of(mut file: &File) -> io::Result<impl Iterator<Item = String>> {
+    file.rewind()?;
+    let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
+    Ok(lines.map(|line| String::from_utf8_lossy(&line).trim().to_owned()).filter(|line| !line.is_empty()))
+}
+
+pub(crate) fn shortened(line: &str) -> String {
+    line.chars().take(LINE_LETTERS_MAX).collect()
+}
+
+/// Returns the last line of its output, or the reason for its failure. `fills`: a folder whose disk must not become full.
+fn shell(script: &str, variables: &[(&str, &Path)], fills: Option<&Path>) -> io::Result<Result<String, String>> {
+    // A daemon that the script starts may keep a pipe open.
+    let (output, errors) = (tempfile::tempfile_in("/run")?, tempfile::tempfile_in("/run")?);
+    let mut shell = command("/bin/sh");
+    shell.args(["-c", script]).envs(variables.iter().copied());
+    let mut child = shell.stdout(output.try_clone()?).stderr(errors.try_clone()?).spawn()?;
+    while let Some(folder) = fills
+        && child.try_wait()?.is_none()
+    {
+        if is_nearly_full(folder)? {
+            let processes = with_descendants(&child.id().to_string()).join(" ");
+            command("/bin/sh").arg("-c").arg(format!("kill -KILL {processes}")).output()?;
+            child.wait()?;
+            return Ok(Err(format!("it was ended, since the disk of {} is nearly full", folder.display())));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    let status = child.wait()?;
+
+    let last = lines_of(&output)?.last().map(|line| shortened(&line));
+    if status.success() {
+        return Ok(Ok(last.unwrap_or_default()));
+    }
+    Ok(Err(lines_of(&errors)?.last().map(|line| shortened(&line)).or(last).unwrap_or_else(|| status.to_string())))
+}
+
+/// A database may be on that disk, and stops if it cannot write.
+fn is_nearly_full(folder: &Path) -> io::Result<bool> {
+    let found = rustix::fs::statvfs(folder)?;
+    let reserve = (found.f_blocks.saturating_mul(found.f_frsize) / 50).min(RESERVE_BYTES_MAX);
+    Ok(free_bytes(folder)? <= reserve)
+}
+
+/// A script stays in the process group of this program, so that it ends with it.
+fn with_descendants(process: &str) -> Vec<String> {
+    let children = fs_err::read_to_string(format!("/proc/{process}/task/{process}/children")).unwrap_or_default();
+    [process.to_owned()].into_iter().chain(children.split_whitespace().flat_map(with_descendants)).collect()
+}
+
+impl Node<'_> {
+    /// Runs `save` of the data.
+    pub(crate) fn save(&self, data: &Definition, folder: &Path) -> Result<(), Fault> {
+        self.progress(format!("running `save` of {}", data.key));
+        let script = data.save.as_deref().unwrap_or("false");
+        let result = shell(script, &[("MUSTER_BACKUP_FOLDER", folder)], Some(folder))?;
+        result.map(drop).map_err(|reason| self.failure_of("save", &reason))
+    }
+
+    /// `name`: the key of `data` that has the script.
+    pub(crate) fn run_script(
+        &self,
+        data: &Definition,
+        name: &str,
+        script: &str,
+        variables: &[(&str, &Path)],
+    ) -> Result<String, Fault> {
+        self.progress(format!("running `{name}` of {}", data.key));
+        shell(script, variables, None)?.map_err(|reason| self.failure_of(name, &reason))
+    }
+
+    fn failure_of(&self, script: &str, reason: &str) -> Fault {
+        let remedy = format!("correct the cause on {}, then try again", self.settings.node);
+        Fault::new(format!("`{script}` has failed: {reason}"), remedy)
+    }
+
+    /// restic would take an empty mount point for the data.
+    pub(crate) fn require_data(&self, data: &Definition) -> Result<(), Fault> {
+        let remedy = "bring the data back; `muster status` has the cause";
+        let guard = self.inside(GUARD);
+        let mut checks = Vec::new();
+        if data.is_volume {
+            checks.extend(data.copy.iter().map(|path| format!("mountpoint {}", muster_types::shell::quote(path))));
+        } else if !data.observed.is_empty() {
+            checks.push(format!("/bin/sh \"$GUARD\" unconfined {}", guard_name(&data.key)));
+        }
+        for check in checks {
+            shell(&check, &[("GUARD", &guard)], None)?.map_err(|reason| Fault::new(reason, remedy))?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if fstab names a file system for this path that is not mounted.
+pub(crate) fn require_mounted(path: &str) -> Result<(), Fault> {
+    let script = format!("{DATA_FUNCTIONS}require {}", data_place(path, None, false));
+    shell(&script, &[], None)?
+        .map(drop)
+        .map_err(|_| Fault::new(format!("the disk for {path} is not mounted"), "mount it"))
+}

@@ -1,0 +1,89 @@
+//! Sends an order to a node's program for backups, and reads its messages.
+
+use futures_util::StreamExt as _;
+use muster_api::StatusReply;
+use muster_backup::{Fault, Message, Order, PROGRAM, STATUS_PART, Status};
+use muster_types::Redacted;
+use serde::Deserialize as _;
+
+use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
+
+/// An order in progress. Dropping it kills the program, and the same order continues later.
+pub struct Call {
+    /// `None` after the last message.
+    events: Option<Result<LinkStream<RunEvent>, LinkError>>,
+    has_failed: bool,
+    last_line: String,
+}
+
+/// `None` if the node has nothing to do with backups, or its agent is too old for them.
+pub fn status_of(reply: &StatusReply) -> Option<Status> {
+    Status::deserialize(reply.parts.get(STATUS_PART)?).ok()
+}
+
+impl Call {
+    pub async fn start(link: &dyn AgentLink, order: &Order) -> Self {
+        // JSON has no line breaks, and no process gets the passwords as arguments.
+        let script = format!("exec {PROGRAM} order <<'END'\n{}\nEND\n", serde_json::json!(order));
+        Self {
+            events: Some(link.run_script(&Redacted::new(script)).await),
+            has_failed: false,
+            last_line: String::new(),
+        }
+    }
+
+    /// Each kind of failure gives a `Message::Failed`.
+    pub async fn next(&mut self) -> Option<Message> {
+        let cause = loop {
+            let event = match self.events.as_mut()? {
+                Ok(events) => events.next().await,
+                Err(error) => Some(Err(error.clone())),
+            };
+            match event {
+                Some(Ok(RunEvent::Output { text, .. })) => match serde_json::from_str(&text) {
+                    Ok(message) => {
+                        self.has_failed |= matches!(message, Message::Failed { .. });
+                        return Some(message);
+                    }
+                    Err(_) if self.last_line.is_empty() => self.last_line = text,
+                    Err(_) => {}
+                },
+                Some(Ok(RunEvent::Ended { code })) if code == 0 || code == 1 && self.has_failed => break None,
+                Some(Ok(RunEvent::Ended { code })) => {
+                    break Some(format!("{PROGRAM} has the exit code {code}: {}", self.last_line));
+                }
+                Some(Err(error)) => break Some(error.to_string()),
+                None => break Some("the connection was closed".to_owned()),
+            }
+        };
+        self.events = None;
+        let remedy = "run the command again; an agent before 0.5 needs `muster upgrade`";
+        cause.map(|cause| Message::Failed { key: None, fault: Fault::new(cause.trim_end_matches([':', ' ']), remedy) })
+    }
+}
+
+/// Carries out an order in a run, and shows its progress and notices. Returns its other messages, and its first failure.
+pub(super) async fn in_run(
+    run: &crate::run::Run<'_>,
+    node: &muster_types::NodeName,
+    phase: muster_types::Phase,
+    order: &Order,
+) -> (Vec<Message>, Result<(), Fault>) {
+    let Some(address) = run.state.address_of(node) else {
+        return (Vec::new(), Err(Fault::new("it has no address", "run `muster up` again")));
+    };
+    let mut call = Call::start(&*run.config.links.node(node, address), order).await;
+    let (mut others, mut result) = (Vec::new(), Ok(()));
+    while let Some(message) = call.next().await {
+        match message {
+            Message::Progress(text) => run.emitter.phase(node, phase, &text, "").await,
+            Message::Notice(text) => run.emitter.warn(Some(node), text).await,
+            Message::Failed { key, fault } => {
+                let cause = key.map_or(fault.cause.clone(), |key| format!("{key}: {fault}"));
+                result = result.and(Err(Fault { cause, ..fault }));
+            }
+            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } => others.push(message),
+        }
+    }
+    (others, result)
+}
