@@ -8,10 +8,15 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Options that concern a terminal or the client's own machine, and `--file` of commands that use the cluster's file.
-/// The released requests cannot get a field for `--limit`.
-const WITHOUT_FIELD: [&str; 10] = [
+/// The released requests cannot get fields for `--limit` and the options for backups of data.
+const WITHOUT_FIELD: [&str; 15] = [
     "file",
     "limit",
+    "restore",
+    "restore-data",
+    "new-repository",
+    "no-backup",
+    "delete-backups",
     "output",
     "detailed-exitcode",
     "dry-run",

@@ -65,7 +65,7 @@ mod tests {
             "TASK" | "TASKS" => "1",
             "ROLE" => "read",
             "SIZE|DEVICE" => "1G",
-            "PATH" => "/srv",
+            "PATH" | "FOLDER" => "/srv",
             _ => "web-1",
         };
         value.to_owned()

@@ -86,9 +86,10 @@ const COMMANDS: [(&str, &str); 66] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 31] = [
+const ELSEWHERE: [&str; 32] = [
     "chaos",
     "chaos-line",
+    "data-backups-run",
     "data-check",
     "data-ls",
     "desktop",

@@ -137,7 +137,7 @@ fn complete(place: &KeyContext, example: &str, separator: &str) -> String {
     let example = example.replace("params:", "ocf: heartbeat:Dummy, params:");
     let volumes =
         if place.heading == "`services.*`" { "container: redis, volumes:" } else { "provider: qemu\nvolumes:" };
-    let example = example.replace("backup: {", "secrets: { vault: env:VAULT }\nbackup: {");
+    let example = example.replace("backup: { to:", "secrets: { vault: env:VAULT }\nbackup: { to:");
     let example = &example.replace("volumes:", volumes).replace("vpn: { hub: gate }", "vpn: { hub: web }");
     let instead =
         REQUIRED_INSTEAD.iter().find(|(heading, keys, _)| *heading == place.heading && keys.contains(&key(example)));
