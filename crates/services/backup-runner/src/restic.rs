@@ -22,6 +22,8 @@ pub(crate) const KNOWN_HOSTS: &str = "known_hosts";
 pub(crate) const KEY_HINT: &str = "key-hint";
 /// The name of the target in the settings of SSH.
 pub(crate) const SSH_ALIAS: &str = "backup-target";
+/// restic may end before it has passed on the errors of ssh.
+const SSH_LOG: &str = "ssh.log";
 const VERSION_MIN: (u32, u32) = (0, 14);
 /// As long as a lock of a dead host lasts, and a little longer.
 const LOCK_WAIT: Duration = Duration::from_mins(35);
@@ -133,7 +135,9 @@ impl<'a> Restic<'a> {
         let mut restic = command(&self.node.settings.program);
         restic.env("RESTIC_PASSWORD", self.password.expose()).env("RESTIC_PROGRESS_FPS", "0.2");
         restic.env("RESTIC_KEY_HINT", fs_err::read_to_string(self.node.own(KEY_HINT)).unwrap_or_default());
-        let ssh = format!("ssh -F {} {SSH_ALIAS}", self.folder.path().join("ssh").display());
+        let [settings, log] = ["ssh", SSH_LOG].map(|name| self.folder.path().join(name));
+        fs_err::remove_file(&log).ok();
+        let ssh = format!("ssh -F {} -E {} {SSH_ALIAS}", settings.display(), log.display());
         let repository = match &self.repository.access {
             Access::Folder { path } => format!("local:{path}"),
             Access::Sftp { path, .. } => {
@@ -283,7 +287,9 @@ impl<'a> Restic<'a> {
 
     pub(crate) fn failure(&self, ended: &Ended) -> Failure {
         let lines = lines_of(&ended.errors).into_iter().flatten().take(10_000);
-        let lines: Vec<String> = lines.map(|line| message_of(&line)).collect();
+        let log = fs_err::read_to_string(self.folder.path().join(SSH_LOG)).unwrap_or_default();
+        let of_ssh = log.lines().map(|line| format!("ssh: {}", line.trim().trim_start_matches("ssh: ")));
+        let lines: Vec<String> = of_ssh.chain(lines).map(|line| message_of(&line)).collect();
         let has = |text: &str| lines.iter().any(|line| line.to_lowercase().contains(text));
         let line_with = |text: &str| lines.iter().find(|line| line.contains(text));
         let detail = line_with("ssh:").or(line_with("ignoring error")).or(line_with("Fatal:")).or(lines.last());

@@ -101,7 +101,7 @@ fn a_killed_backup_and_a_killed_restore_continue() {
 
     site.on("a1", "echo second >/data/wiki/page; echo changed >/data/rows; sync");
     let restore = site.lab.sandbox.start(&["up", "--yes", "--restore", "wiki-1"]);
-    wait_until("ls /data/.muster-restore-wiki/data");
+    wait_until("ls /data/.muster-restore-wiki/files/data");
     host.cut_power();
     restore.kill();
     host.power_on();
