@@ -3,7 +3,10 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_engine::backups::stores_backups;
 use muster_provider::Tags;
 use muster_types::ClusterName;
 
@@ -12,10 +15,26 @@ use crate::hosts_file;
 use crate::open::{Opened, holder};
 use crate::state::{format, migration};
 
+pub(crate) const BACKUPS_REMEDY: &str =
+    "copy them to another place, or do without them, and remove the cluster with `muster down --delete-backups`";
 const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
 /// How many times a folder is removed into which others may still write.
 const REMOVALS_MAX: u32 = 10;
+
+/// Fails if the removal of the cluster would delete a machine that stores backups of data.
+pub async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
+    let mut records = opened.nodes().await?;
+    records.retain(|record| record.machine.as_ref().is_some_and(|it| !opened.providers.of(it).keeps_machines()));
+    let holders = stores_backups(&*opened.store, &opened.name, records.iter().map(|record| &record.name))?;
+    if holders.is_empty() {
+        return Ok(());
+    }
+
+    let names = muster_types::fold_names(holders.iter().map(|node| node.as_str()));
+    let message = format!("backups of data would be deleted with {names}");
+    Err(Failure::new(message, BACKUPS_REMEDY, ExitStatus::FAILED).because(ErrorCode::StoresBackups))
+}
 
 /// Forgets a cluster that could not be removed, and returns what may remain of it. Calls no provider.
 pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String>, Failure> {

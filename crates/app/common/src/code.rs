@@ -47,6 +47,7 @@ codes! {
     PlanChanged = "plan_changed",
     ProtectedData = "protected_data",
     ManyLosses = "many_losses",
+    StoresBackups = "stores_backups",
     NoMajority = "no_majority",
     UnknownHosts = "unknown_hosts",
     BeingRemoved = "being_removed",

@@ -10,6 +10,10 @@ use crate::{Keep, Schedule, short_digest};
 pub const SETTINGS_FILE: &str = "/etc/muster/backup.json";
 /// The script that starts the node's program for backups.
 pub const PROGRAM: &str = "/usr/local/sbin/muster-backup";
+pub const UNIT_FOLDER: &str = "/etc/systemd/system/";
+pub const SERVICE_UNIT: &str = "muster-backup.service";
+pub const TIMER_UNIT: &str = "muster-backup.timer";
+pub const SERVER_UNIT: &str = "muster-backup-server.service";
 pub const STATE_FOLDER: &str = "/var/lib/muster-backup";
 pub const CACHE_FOLDER: &str = "/var/cache/muster-backup";
 /// Begins the names of the folders in the state folder that have the data from before a restore.
@@ -127,6 +131,12 @@ pub struct Definition {
     pub may_shrink: bool,
     /// By their full names.
     pub secrets: BTreeMap<String, Redacted<String>>,
+}
+
+/// Whether this path or name of a unit is one of those that make and store backups.
+pub fn is_own_file_or_unit(name: &str) -> bool {
+    let unit = name.strip_prefix(UNIT_FOLDER).unwrap_or(name);
+    [SETTINGS_FILE, PROGRAM].contains(&name) || [SERVICE_UNIT, TIMER_UNIT, SERVER_UNIT].contains(&unit)
 }
 
 /// The name by which the agent's guard knows the backup of this data, as if it were a unit.

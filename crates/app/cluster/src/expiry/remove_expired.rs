@@ -15,7 +15,6 @@ use futures_util::stream::FuturesUnordered;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::{Engine, EngineError, Exit, ExpiryReason};
-use muster_provider::Tags;
 use muster_stdx::Backoff;
 use muster_store::{ClusterRecord, Expiry};
 use muster_sys::{clock, process};
@@ -241,10 +240,10 @@ async fn handle(context: &Context, record: &ClusterRecord, may_be_due: bool) -> 
     let (result, pause) = if may_be_due {
         (end(context, record).await, AGAIN_AFTER)
     } else {
-        (check::list_machines(record, context).await.map(|()| Duration::ZERO), Duration::ZERO)
+        (check::require_removable(record, context).await.map(|_| Duration::ZERO), Duration::ZERO)
     };
     let problem = result.as_ref().err().map(Failure::message);
-    let news = match check::store(record, problem.clone(), context).await {
+    let news = match check::store(record, result.as_ref().err(), context).await {
         Ok(is_new) => problem.filter(|_| is_new && may_be_due),
         Err(failure) => Some(failure.message()),
     };
@@ -258,10 +257,9 @@ async fn handle(context: &Context, record: &ClusterRecord, may_be_due: bool) -> 
 async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Failure> {
     let name = &record.name;
     let Some(reason) = due(context, record).await? else { return Ok(idle_pause(record)) };
-    let opened = context.open(Some(name.as_str())).await?;
-    let mut ready = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
     // A removal that cannot succeed neither takes the lease nor marks the cluster as being removed.
-    opened.providers.list(&Tags::new()).await?;
+    let opened = check::require_removable(record, context).await?;
+    let mut ready = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
     match lease::take(&ready.engine, name, context).await {
         Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => return Ok(AGAIN_AFTER),
         taken => taken?,

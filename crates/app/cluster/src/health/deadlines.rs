@@ -74,7 +74,7 @@ pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, context: &
     let is_over = condition.deadline.is_some_and(|end| end < Timestamp::now());
     let state = if is_over { HealthState::Failed } else { HealthState::Warning };
     let cause = format!("the cluster cannot be removed automatically: {problem}");
-    Some(Condition { state, cause, remedy: check::REMEDY.to_owned(), ..condition })
+    Some(Condition { state, cause, remedy: check::remedy(cluster, context).to_owned(), ..condition })
 }
 
 fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestamp) -> Condition {

@@ -7,10 +7,9 @@ use muster_app::question::{Question, QuestionKind};
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::remove::{forget, give_up};
+use muster_cluster::remove::{forget, give_up, require_no_backups};
 use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
-use muster_engine::backups::stores_backups;
 use muster_engine::{Exit, Outcome};
 use muster_plan::Plan;
 use muster_provider::Tags;
@@ -98,18 +97,6 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     }
     let status = interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code()));
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
-}
-
-async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
-    let mut records = opened.nodes().await?;
-    records.retain(|record| record.machine.as_ref().is_some_and(|it| !opened.providers.of(it).keeps_machines()));
-    let holders = stores_backups(&*opened.store, &opened.name, records.iter().map(|record| &record.name))?;
-    if holders.is_empty() {
-        return Ok(());
-    }
-    let names = muster_types::fold_names(holders.iter().map(|node| node.as_str()));
-    let hint = "copy them to another place, or do without them, and add `--delete-backups`";
-    Err(Failure::new(format!("backups of data would be deleted with {names}"), hint, ExitStatus::FAILED))
 }
 
 /// Returns the plan of `down`, and warns if that would be refused. Changes nothing, and needs no lease.

@@ -122,3 +122,28 @@ fn a_bucket_of_s3_gives_the_data_back() {
     site.run("up --yes --restore wiki-1").success();
     assert_eq!(site.on("a1", READ), WRITTEN);
 }
+
+#[test]
+#[ignore = "soak data-backups"]
+fn backups_also_end_without_the_edition() {
+    let site = Site::new(2);
+    let describe = |backup: &str| {
+        site.describe(backup, &format!("groups:{WIKI}\n    {PAGES}\n  store: {{ hosts: [a2] }}"));
+        let text = fs_err::read_to_string(site.lab.sandbox.work().join("cluster.yaml")).unwrap();
+        site.lab.sandbox.write("cluster.yaml", &text.replace("edition: 2027\n", ""));
+    };
+    describe("to: 'node://store-1/data/backups'");
+    site.run("up --yes").success();
+    site.on("a1", "systemctl is-active muster-backup.timer");
+    site.on("a2", "systemctl is-active muster-backup-server");
+
+    describe("");
+    assert_says(&site.run("up --yes").success(), &["no further backups"]);
+    let left = "systemctl list-units --state=active | grep muster-backup; \
+                find /etc /usr/local/sbin /var/lib /var/cache -name 'muster-backup*' -o -path '/etc/muster/backup*'";
+    for host in ["a1", "a2"] {
+        assert_eq!(site.on(host, left), "", "{host}");
+    }
+    site.on("a2", "test -e /data/backups/lab/wiki/config");
+    site.run("status").success();
+}

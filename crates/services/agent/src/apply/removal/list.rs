@@ -169,6 +169,7 @@ impl List {
                 && !is_in_way
                 && !item.path().is_some_and(is_generated)
                 && !item.gives_access()
+                && !is_of_backups(item)
                 && !matches!(item, Item::MountFlags(_))
             {
                 entry.is_shared = false;
@@ -245,6 +246,11 @@ impl List {
         });
         left
     }
+}
+
+/// They hold the credentials of the target, and would go on without anybody watching them.
+fn is_of_backups(item: &Item) -> bool {
+    matches!(item, Item::File(name) | Item::Unit(name) if muster_backup::is_own_file_or_unit(name))
 }
 
 /// Without such a mount, a service would start with an empty folder. The clients of a volume mount it on demand.

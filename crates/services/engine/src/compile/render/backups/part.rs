@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use muster_backup::{Definition, NodeSettings, PROGRAM, SERVER_ACCOUNT, SETTINGS_FILE, Source, Target, key_digests};
+use muster_backup::{
+    Definition, NodeSettings, PROGRAM, SERVER_ACCOUNT, SERVER_UNIT, SERVICE_UNIT, SETTINGS_FILE, Source, TIMER_UNIT,
+    Target, UNIT_FOLDER, key_digests,
+};
 use muster_doc::{Span, Tree, emit};
 
 use super::BackupTarget;
 use crate::compile::Compiled;
 use crate::compile::context::{ClusterView, NodeValue, joined};
 
-const UNITS: &str = "/etc/systemd/system";
 /// From this number on, the members of a group wait no longer for each other.
 const RANKS: usize = 4;
 
@@ -117,13 +119,13 @@ impl Part {
         let timer = format!(
             "[Unit]\nDescription=Backups of data\n\n[Timer]\n{times}Persistent=true\n\n[Install]\nWantedBy=timers.target\n"
         );
-        self.add_file(&format!("{UNITS}/muster-backup.service"), SERVICE, "0644");
-        self.add_unit("muster-backup.timer", &timer, None);
+        self.add_file(&format!("{UNIT_FOLDER}{SERVICE_UNIT}"), SERVICE, "0644");
+        self.add_unit(TIMER_UNIT, &timer, None);
     }
 
     /// Returns the list with its account.
     fn add_server(&mut self) -> Tree {
-        self.add_unit("muster-backup-server.service", SERVER, Some(SETTINGS_FILE));
+        self.add_unit(SERVER_UNIT, SERVER, Some(SETTINGS_FILE));
         let mut keys =
             self.texts([("name", SERVER_ACCOUNT), ("homedir", "/run/muster-backup-server"), ("shell", "/bin/sh")]);
         keys.extend(["system", "no_create_home", "defer"].map(|key| (key, Tree::plain("true", self.span))));
@@ -131,7 +133,7 @@ impl Part {
     }
 
     fn add_unit(&mut self, name: &str, text: &str, watched: Option<&str>) {
-        let path = format!("{UNITS}/{name}");
+        let path = format!("{UNIT_FOLDER}{name}");
         self.add_file(&path, text, "0644");
         let mut keys = self.texts([("kind", "units"), ("name", name)]);
         keys.push(("files", self.list([path.as_str()].into_iter().chain(watched))));
