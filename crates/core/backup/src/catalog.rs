@@ -28,7 +28,7 @@ pub struct Snapshot {
     pub tags: Option<Vec<String>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// That of its own snapshot.
     pub id: String,
@@ -46,7 +46,8 @@ pub struct Record {
     pub doubt: Option<Doubt>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum RecordKind {
     Scheduled,
     /// By a command, or before a change.
@@ -62,7 +63,7 @@ pub struct Size {
 }
 
 /// Digests of places, each with a digest that changes when the data there is created anew.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity(BTreeMap<String, String>);
 
 /// Why a backup does not count: it displaces no other, and is restored only if its time is named.

@@ -6,6 +6,7 @@ use std::io;
 use muster_backup::{Fault, INCOMPLETE};
 use muster_stdx::{create_private_dir, write_atomic};
 
+use super::choice::CHOSEN;
 use super::{JOURNAL, Journal, Phase, units};
 use crate::Node;
 use crate::files::remove_all;
@@ -47,6 +48,7 @@ impl Node<'_> {
             }
         }
         remove_all(&self.own("loading"))?;
+        remove_all(&self.own(CHOSEN))?;
         journal.has_begun_loading = false;
         self.write(JOURNAL, &journal)?;
         Ok(self.update_report(|report| report.data.values_mut().for_each(|status| status.is_being_restored = false))?)

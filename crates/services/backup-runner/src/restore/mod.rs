@@ -1,5 +1,6 @@
 //! Restores data in its place. A journal lets a killed restore continue, and what was there is moved aside.
 
+mod choice;
 mod ends;
 mod homes;
 pub(crate) mod owners;
@@ -9,13 +10,12 @@ mod units;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use muster_backup::{
-    Catalog, Definition, FORMER_DATA, Fault, Message, Record, RecordKind, RestoreOrder, RestoreStage, shown_time,
-};
+use muster_backup::{Definition, FORMER_DATA, Fault, Message, Record, RecordKind, RestoreOrder, RestoreStage};
 use muster_stdx::{create_private_dir, write_atomic};
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use self::choice::Chosen;
 use self::owners::IdMap;
 use self::place::Place;
 use crate::Node;
@@ -70,13 +70,12 @@ struct Restore<'a> {
     order: &'a RestoreOrder,
     data: &'a Definition,
     record: &'a Record,
-    manifest: Manifest,
+    manifest: &'a Manifest,
 }
 
 impl Node<'_> {
     pub(crate) fn restore(&self, order: &RestoreOrder) -> Result<(), Fault> {
         let restic = Restic::of_source(self)?;
-        let catalog = restic.catalog()?;
         let mut journal: Journal = self.read(JOURNAL)?;
         if journal.order != order.id {
             // A new order replaces half of an exchange too, but has to start the same units in the end.
@@ -87,14 +86,10 @@ impl Node<'_> {
         }
 
         // Nothing changes unless all the data has a backup.
+        let chosen = self.choose_all(&restic, order, &mut journal)?;
         let mut restores = Vec::new();
-        for data in self.all_data().filter(|data| order.keys.contains(&data.key)) {
-            let record = self.choose(&catalog, order, data, &mut journal)?;
-            let manifest = restic.manifest(record)?;
-            if manifest.saved.is_some() != data.load.is_some() {
-                let cause = format!("the backup of {} was made with another `save` than the recipe has now", data.key);
-                return Err(Fault::new(cause, "fetch its files with `muster data backups get`"));
-            }
+        for data in self.all_data() {
+            let Some(Chosen { record, manifest }) = chosen.get(&data.key) else { continue };
             restores.push(Restore { node: self, restic: &restic, order, data, record, manifest });
         }
 
@@ -127,42 +122,6 @@ impl Node<'_> {
             }
         }
         Ok(())
-    }
-
-    fn choose<'c>(
-        &self,
-        catalog: &'c Catalog,
-        order: &RestoreOrder,
-        data: &Definition,
-        journal: &mut Journal,
-    ) -> Result<&'c Record, Fault> {
-        let (key, own) = (&data.key, self.settings.node.as_str());
-        let chosen = journal.data.get(key).and_then(|known| catalog.backups().find(|record| record.id == known.record));
-        if let Some(record) = chosen {
-            return Ok(record);
-        }
-
-        let choice = catalog.choose_for_restore(key, (own, &order.members), order.at).map_err(|fault| {
-            let remedy = format!("{}, or choose other data with `--restore-data`", fault.remedy);
-            Fault { remedy, ..fault }
-        })?;
-        if let Some((skipped, doubt)) = choice.skipped.and_then(|skipped| skipped.doubt.map(|doubt| (skipped, doubt))) {
-            let time = shown_time(skipped.time);
-            self.notice(format!(
-                "the later backup of {key} from {time} is skipped, since {doubt}; `{own}@{time}` names it"
-            ));
-        }
-        if !choice.record.is_replicated && choice.record.node != own {
-            self.notice(format!("{key} comes from the backup of {}", choice.record.node));
-        }
-        if let Some(doubt) = choice.record.doubt {
-            self.notice(format!("the backup of {key} from {} is doubtful: {doubt}", shown_time(choice.record.time)));
-        }
-        let stopped_units = journal.data.remove(key).map(|earlier| earlier.stopped_units).unwrap_or_default();
-        let progress =
-            Progress { record: choice.record.id.clone(), phase: Phase::Chosen, places: Vec::new(), stopped_units };
-        journal.data.insert(key.clone(), progress);
-        Ok(choice.record)
     }
 }
 
