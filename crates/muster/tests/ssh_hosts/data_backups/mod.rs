@@ -1,5 +1,6 @@
 //! Backups of data with the real restic, on used hosts: targets, faults, restores, and the loss of a whole lab.
 
+mod example;
 mod faults;
 mod lost_lab;
 mod restores;
