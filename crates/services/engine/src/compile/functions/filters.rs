@@ -7,7 +7,7 @@ use muster_doc::template::Names;
 use muster_doc::template::{Environment, Rest, TemplateError, Value, error_with_hint};
 use sha2::{Digest as _, Sha256, Sha512};
 
-use super::{collection_filters, format_filters, key_filters, text_filters};
+use super::{allocation, collection_filters, format_filters, key_filters, text_filters};
 
 /// Names by which a template is recognised as ours, and not as one of another program.
 pub(in crate::compile) const NAMES: Names = Names {
@@ -44,6 +44,7 @@ pub(in crate::compile) fn add(environment: &mut Environment<'static>) {
     for name in ["sha1", "checksum"] {
         environment.add_filter(name, |text: Cow<'_, str>| hash(&text, Some("sha1")));
     }
+    allocation::add(environment);
     collection_filters::add(environment);
     format_filters::add(environment);
     text_filters::add(environment);

@@ -1,5 +1,6 @@
 //! Provides functions and filters for templates: node lookups, and helpers for cloud-config.
 
+mod allocation;
 mod collection_filters;
 pub(super) mod filters;
 mod format_filters;
