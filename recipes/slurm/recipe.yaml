@@ -199,6 +199,11 @@ vars:
     pattern: "(/[A-Za-z0-9._-]+)*"
     help: "a path in a shared folder for the state of the jobs; `slurm/backup` needs one"
     irreversible: the state of the jobs moves to another folder
+  job_tmp:
+    type: text
+    default: ""
+    pattern: "(/[A-Za-z0-9_][A-Za-z0-9._-]*)*"
+    help: "a local folder of the compute nodes, as in /var/tmp; each job gets a `TMPDIR` in it that is deleted at its end"
   node_check: { type: text, default: "", help: "script: every 10 s on compute nodes, as root; a node is drained while it fails, with its last line as the reason" }
   # Scripts that run before and after jobs and steps. Slurm determines where and as which user they run.
   prolog_slurmctld: { type: text, default: "", help: "script: at a job's start, on the head, as `slurm`" }
@@ -232,6 +237,8 @@ let:
   protocol: "{{ vars.shared_protocol if vars.shared_protocol != 'auto' else surveyed('protocol') or ('nfs' if let.has_kernel else 'sftp') }}"
   is_server: "{{ 'storage' in let.roles or 'head' in let.roles and not role_nodes('storage') }}"
   serves_nfs: "{{ let.is_server and let.own_folders | length > 0 and let.protocol == 'nfs' }}"
+  # Plans list the ports before the survey has chosen the protocol.
+  if_nfs: "{{ ', if it can serve NFS' if vars.shared_protocol == 'auto' }}"
   check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
 
   further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
@@ -300,6 +307,7 @@ together:
   - homes
   - shared
   - shared_protocol
+  - job_tmp
   - prolog
   - epilog
   - task_prolog
@@ -397,8 +405,8 @@ features:
       + (system.nfs_server if let.serves_nfs else []) + (['openssh-server'] if let.is_server and provider == 'docker' else []) }}"
     without_login:
       - { port: 111, what: "{{ 'the list of RPC services' if let.has_kernel }}" }
-      - { port: 2049, what: "{{ 'the shared folders, for the addresses of the nodes' if let.serves_nfs }}" }
-      - { what: "{{ 'the exports and locks of NFS' if let.serves_nfs }}" }
+      - { port: 2049, what: "{{ 'the shared folders, for the addresses of the nodes' ~ let.if_nfs if let.serves_nfs }}" }
+      - { what: "{{ 'the exports and locks of NFS' ~ let.if_nfs if let.serves_nfs }}" }
     files:
       /usr/local/lib/slurm/share.sh: { source: built-in/nfs/share.sh }
       /usr/local/sbin/slurm-shares: { source: bin/slurm-shares.sh, mode: "0755" }
@@ -420,6 +428,7 @@ features:
       /etc/systemd/system/slurm-upkeep.service: { source: units/upkeep.service }
       /usr/local/sbin/slurm-node: { source: bin/slurm-node.sh, mode: "0755" }
       /usr/local/sbin/slurm-logins: { source: bin/slurm-logins.sh, mode: "0755" }
+      /usr/local/sbin/slurm-lost-jobs: { source: bin/slurm-lost-jobs.sh, mode: "0755" }
       /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
     reload:
       # The daemons need its result.
@@ -568,12 +577,14 @@ roles:
       /etc/slurm/epilog: { template: scripts/epilog.j2, mode: "0755", when: epilog }
       /etc/slurm/task_prolog: { template: scripts/task_prolog.j2, mode: "0755", when: task_prolog }
       /etc/slurm/task_epilog: { template: scripts/task_epilog.j2, mode: "0755", when: task_epilog }
+      /etc/systemd/logind.conf.d/60-slurm.conf: { source: units/logind.conf }
       /etc/systemd/system/slurmd.service.d/muster.conf: { template: units/slurmd.conf.j2 }
       /usr/local/lib/slurm/prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/task_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/task_epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-health: { source: bin/slurm-health.sh, mode: "0755" }
+      /usr/local/sbin/slurm-job-tmp: { source: bin/slurm-job-tmp.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
       /usr/local/sbin/slurm-when-idle: { source: bin/slurm-when-idle.sh, mode: "0755" }
@@ -588,6 +599,10 @@ roles:
       - name: "{{ 'slurmd-unit' if 'head' in let.roles else 'units' }}"
         files: [/etc/systemd/system/slurmd.service.d/muster.conf]
         command: systemctl daemon-reload{{ " && systemctl enable slurmd" if system.plain_units }}
+      # A restart of logind would end graphical sessions.
+      - name: slurm-logind
+        files: [/etc/systemd/logind.conf.d/60-slurm.conf]
+        command: "! systemctl is-active --quiet systemd-logind || systemctl kill --signal=HUP systemd-logind"
       - { name: slurmd, files: [/etc/default/slurmd], command: slurm-start slurmd }
     hooks:
       drain: { on: head, command: "slurm-drain {{ let.name }}", timeout: 10m }
@@ -678,8 +693,9 @@ test:
         prolog: "#!/bin/sh\ntrue\n"
         task_prolog: "#!/bin/sh\necho export LAB=yes\n"
         extra_conf: DebugFlags=Gres
+        job_tmp: /var/tmp
         shared: [{ path: /scratch, mode: "1777" }]
-      verify: { on: head-1, command: "cd /scratch && srun -p short sh -c 'printenv LAB > seen' && grep yes seen" }
+      verify: { on: head-1, command: "cd /scratch && srun -p short sh -c 'echo $LAB $TMPDIR > seen' && grep 'yes /var/tmp/slurm-job' seen" }
       undone: { on: head-1, command: "cd /; srun sh -c '! printenv LAB && ! mountpoint /scratch'" }
     - { vars: { extra_conf: SchedulerType=sched/none }, refused: Slurm rejects }
   load: { on: login-1, command: "cd /tmp && runuser -u student -- sbatch --hold --mem=50 --wrap true && sleep 3" }

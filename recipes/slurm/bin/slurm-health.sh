@@ -1,7 +1,7 @@
 #!/bin/sh
 # slurm-health: drains this node while it cannot run jobs, and resumes it afterwards. What others have drained is left alone.
 set -u
-node='' elastic='' production='' node_check='' gpus='' cpus=0 memory_gb=0 node_flags='' held_by='' reason=''
+node='' elastic='' production='' node_check='' job_tmp='' gpus='' cpus=0 memory_gb=0 node_flags='' held_by='' reason=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
@@ -31,8 +31,24 @@ driver_fault() {
   fi
 }
 
+# Jobs start in the spool of slurmd, and write temporary files. Blocks that are reserved for root do not count as free.
+disk_fault() {
+  spool=$(cat /run/slurm/conf/slurm.conf /etc/slurm/slurm.conf 2> /dev/null | setting SlurmdSpoolDir)
+  [ -d "$spool" ] || spool=
+  for folder in $spool $job_tmp /tmp; do
+    if [ ! -d "$folder" ] || [ ! -w "$folder" ]; then
+      echo "$folder is missing or read-only"
+      continue
+    fi
+    timeout -s KILL 5 stat --file-system --format='%S %a %b %d %c' "$folder" | awk -v folder="$folder" '
+      $1 * $2 < 100 * 1048576 && $2 < $3 / 20 { print "the disk of", folder, "is full"; next }
+      $4 < 1000 && $4 < $5 / 20 { print "the disk of", folder, "is full: it has no inodes left" }'
+  done
+}
+
 # Prints why the node cannot run jobs, if so.
 fault() {
+  disk_fault
   driver_fault
   for gpu in $gpus; do [ -e "$gpu" ] || echo "the GPU $gpu is missing"; done
   [ "$(getconf _NPROCESSORS_ONLN)" -ge "$cpus" ] || echo "it has fewer than $cpus processors"

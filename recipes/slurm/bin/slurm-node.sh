@@ -3,11 +3,9 @@
 # slurm-node prepare:   runs before each start of slurmd.
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
 set -u
-node='' address='' roles='' elastic='' production='' resolves_names='' node_flags='' reason=''
+node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
-# shellcheck source=/dev/null
-. /usr/local/lib/slurm/read.sh
 started=/run/slurmd.started
 
 has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
@@ -56,27 +54,23 @@ configure() {
 
 prepare() {
   configure
-  is_first=yes
-  [ ! -e $started ] || is_first=no
-  touch $started
   # It creates the device files of NVIDIA's driver.
   if command -v nvidia-smi > /dev/null; then timeout 60 nvidia-smi -L; fi
   rm -f /run/slurmd.options
-  if [ "$elastic" = no ] || pidof -q slurmstepd; then return 0; fi
+  if pidof -q slurmstepd; then return 0; fi
   SLURMD_OPTIONS=
   # shellcheck source=/dev/null
   . /etc/default/slurmd
-  # Slurm waits for a boot after its request.
-  echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
   servers=${SLURMD_OPTIONS#--conf-server }
   export SLURM_CONF_SERVER="${servers%% *}"
-  timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || return 0
-  if [ $is_first = no ] || ! read_node "$node"; then return 0; fi
-  # Jobs from before this boot are lost. With power saving, Slurm would notice that only after ResumeTimeout.
-  case $node_flags in
-  *POWER*) ;;
-  ALLOCATED* | MIXED*) scontrol update nodename="$node" state=down reason="${reason:-its machine was lost}" || true ;;
-  esac
+  if [ ! -e $started ]; then
+    slurm-lost-jobs node || exit
+    touch $started
+  fi
+  [ "$elastic" = yes ] || return 0
+  # Slurm waits for a boot after its request.
+  echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
+  timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || true
 }
 
 # For the exporter of the recipe `monitoring`.
@@ -110,7 +104,11 @@ upkeep() {
     if has_role compute; then
       slurm-when-idle continue
       slurm-health
+      # Large folders must not delay the checks.
+      if [ -d /var/lib/slurm-job-tmp ]; then flock -n /run/slurm-job-tmp.lock slurm-job-tmp sweep & fi
     fi
+    # Slurm often takes the jobs of a login node for those of the head.
+    if has_role head && [ "$has_login_nodes" = no ] && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
     if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
     if [ "$production" = yes ] && { has_role head || has_role backup; }; then write_metrics; fi
   done

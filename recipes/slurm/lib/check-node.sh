@@ -88,6 +88,18 @@ check_folders() (
   done
 )
 
+check_protocol() {
+  grep -qsx is_server=yes "$new/shares" && grep -qx protocol=sftp "$new/shares" && grep -q '^/[^ ]* - ' "$new/shares" || return 0
+  if grep -qsx is_server=yes "$old/shares" && grep -qx protocol=sftp "$old/shares"; then return 0; fi
+  echo "warning: with SFTP, jobs that use a shared folder fail if this node restarts or does not answer for 15 seconds; with NFS they would wait"
+}
+
+check_job_tmp() {
+  folder=$(setting job_tmp < "$new/settings")
+  [ -n "$folder" ] && [ -e "$new/hardware" ] && ! grep -qsxF "job_tmp=$folder" "$old/settings" || return 0
+  [ -d "$folder" ] || echo "warning: $folder of \`job_tmp\` is missing, so the node takes no jobs until it is created, as with \`files\` or \`filesystems\`"
+}
+
 check_hardware() (
   gpus='' cpus=0 memory_gb=0
   # shellcheck source=/dev/null
@@ -117,6 +129,8 @@ check_foreign_jobs() {
 [ -e "$new/people" ] || exit 0
 [ "$MUSTER_REASON" != revert ] || exit 0
 check_removed_users
+check_protocol
+check_job_tmp
 
 if ! cmp -s "$old/people" "$new/people" || [ "$(folders_of "$old/shares")" != "$(folders_of "$new/shares")" ]; then
   check_ids

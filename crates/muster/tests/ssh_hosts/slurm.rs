@@ -1,6 +1,8 @@
 //! The Slurm example on hosts with systemd, which are added and removed while jobs run.
 
+mod campus;
 mod edits;
+mod safety;
 mod site;
 mod workflows;
 
