@@ -127,6 +127,7 @@ vars:
         admin: { type: bool, default: false, help: whether the user is a Slurm administrator }
         shell: { type: text, default: "", help: "the login shell; without it, a new account gets /bin/bash, and that of an existing host keeps its own" }
         ssh_authorized_keys: { type: list, items: { type: text }, default: [], help: public keys for logging in over SSH }
+        mail: { type: text, default: "", pattern: "([A-Za-z0-9_][A-Za-z0-9_.+=%'-]*@[A-Za-z0-9][A-Za-z0-9.-]*)?", help: where mail about the user's jobs goes }
   unix_groups:
     type: list
     default: []
@@ -161,6 +162,19 @@ vars:
       start_tls: { type: bool, default: true, help: "whether `ldap://` is encrypted" }
       ca: { type: text, default: "", help: "the certificate of the server's CA, in PEM; by default those of the system" }
       bind_dn: { type: text, default: "", pattern: ".*", help: "the account for searches; its password is the file's secret `ldap_password`" }
+  mail:
+    type: mapping
+    default: ~
+    help: "how mail about jobs is sent, as in `{relay: smtp.example.org, from: lab@example.org}`"
+    keys:
+      relay:
+        type: text
+        pattern: "(smtps?://)?([A-Za-z0-9][A-Za-z0-9.-]*|\\[[0-9a-fA-F:]+\\])(:[1-9][0-9]{0,4})?"
+        help: "the server, as `HOST`, `HOST:PORT`, or `smtps://HOST` for TLS on port 465"
+      from: { type: text, pattern: "[A-Za-z0-9_][A-Za-z0-9_.+=%'-]*@[A-Za-z0-9][A-Za-z0-9.-]*", help: the address of the sender }
+      user: { type: text, default: "", pattern: "[ -~]*", help: "the account at the relay; its password is the file's secret `mail_password`" }
+      ca: { type: text, default: "", help: "the certificate of the relay's CA, in PEM; by default those of the system" }
+      domain: { type: text, default: "", pattern: "[A-Za-z0-9.-]*", help: "mail for a user without `mail` goes to NAME@DOMAIN" }
   restrict_logins: { type: bool, default: false, help: whether users may log in to a compute node only while they have a job there }
   shared:
     type: list
@@ -360,6 +374,7 @@ features:
       /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
       /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/srun_epilog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/bin/slurm-efficiency: { source: bin/slurm-efficiency.sh, mode: "0755" }
       /usr/local/sbin/slurm-check-update: { source: bin/slurm-check-update.sh, mode: "0755" }
 
   mpi: { when: mpi, packages: "{{ system.mpi }}" }
@@ -489,6 +504,7 @@ roles:
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
       /usr/local/lib/slurm/check-head.sh: { source: lib/check-head.sh }
+      /usr/local/lib/slurm/mailprog: { source: mail/mailprog.sh, mode: "0755" }
       /usr/local/lib/slurm/dump: { source: built-in/galera/dump.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
@@ -521,6 +537,16 @@ roles:
       - name: slurmctld
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf]
         command: "{{ 'slurm-start slurmctld' if let.starts_controller else 'echo slurmctld starts with the first compute node' }}"
+    features: &controller_features
+      mail:
+        when: mail
+        packages: [python3, ca-certificates]
+        files:
+          /etc/slurm/mail.json: { template: mail/settings.json.j2, mode: "0600", needed_by_data: false }
+          /etc/systemd/system/slurm-mail.service: { source: mail/slurm-mail.service }
+          /usr/local/lib/slurm/send-mail.py: { source: mail/send.py }
+        units:
+          slurm-mail: { files: [/etc/slurm/mail.json, /usr/local/lib/slurm/send-mail.py] }
     health:
       command: slurm-check munge mariadb slurmdbd{{ " slurmctld" if let.starts_controller }}{{ let.check_folders }}
       timeout: 60s
@@ -539,6 +565,7 @@ roles:
       /etc/slurm/prolog_slurmctld: { template: scripts/prolog_slurmctld.j2, mode: "0755", when: prolog_slurmctld }
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
+      /usr/local/lib/slurm/mailprog: { source: mail/mailprog.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-await-nodes: { source: bin/slurm-await-nodes.sh, mode: "0755" }
@@ -551,6 +578,7 @@ roles:
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf, /etc/systemd/system/slurmctld.service.d/muster.conf]
         # Stopped first, so that slurm-start leaves the head's partitions alone.
         command: systemctl daemon-reload && systemctl enable slurmctld && systemctl stop slurmctld && slurm-start slurmctld
+    features: *controller_features
     health:
       command: slurm-check munge slurmctld{{ let.check_folders }}
       timeout: 60s

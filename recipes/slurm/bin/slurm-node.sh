@@ -3,12 +3,14 @@
 # slurm-node prepare:   runs before each start of slurmd.
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
 set -u
-node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes=''
+node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes='' mail='' slurm_user=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 started=/run/slurmd.started
+mail_spool=/var/lib/slurm/mail
 
 has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
+is_controller() { has_role head || has_role backup; }
 
 # write FILE LINE…
 write() {
@@ -32,6 +34,7 @@ obstacle() {
 
 configure() {
   [ -d /var/lib/slurm ] || install -d /var/lib/slurm
+  if is_controller && [ ! -d $mail_spool ]; then install -d -m 700 -o "$slurm_user" $mail_spool; fi
   if systemctl is-active --quiet slurmd; then touch $started; fi
   reason=$(obstacle)
   if [ -z "$reason" ]; then
@@ -97,6 +100,16 @@ write_metrics() {
   fi
 }
 
+warn_of_dropped_mail() {
+  warning=/run/muster/warnings/slurm-mail
+  if [ "$mail" = no ] && [ -n "$(find $mail_spool/dropped -mtime -1 2> /dev/null)" ]; then
+    mkdir -p ${warning%/*}
+    write $warning "a job has asked for mail, which the cluster cannot send" "set \`mail\` under \`vars\`; otherwise this warning ends after a day"
+  else
+    rm -f $warning $mail_spool/dropped
+  fi
+}
+
 upkeep() {
   configure
   if [ "$resolves_names" = yes ]; then slurm-names watch & fi
@@ -110,7 +123,8 @@ upkeep() {
     # Slurm often takes the jobs of a login node for those of the head.
     if has_role head && [ "$has_login_nodes" = no ] && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
     if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
-    if [ "$production" = yes ] && { has_role head || has_role backup; }; then write_metrics; fi
+    if [ "$production" = yes ] && is_controller; then write_metrics; fi
+    if is_controller; then warn_of_dropped_mail; fi
   done
 }
 

@@ -2,6 +2,7 @@
 
 mod campus;
 mod edits;
+mod mail;
 mod safety;
 mod site;
 mod workflows;
