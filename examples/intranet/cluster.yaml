@@ -44,7 +44,8 @@ all:
     /etc/security/limits.conf:
       lines: ["* hard core 0"]
   units:
-    ssh: { files: [/etc/ssh/sshd_config], on_change: reload }
+    # Where a socket starts sshd, that of Debian 12 does not survive a reload. A restart ends no session.
+    ssh: { files: [/etc/ssh/sshd_config] }
     systemd-journald: { files: [/etc/systemd/journald.conf] }
     ctrl-alt-del.target: { state: masked }
 

@@ -2,7 +2,7 @@
 
 use super::{PASSWORD, Site};
 
-const SOFTWARE: &str = "curl,git,nginx-light,postgresql,python3-venv,restic";
+const SOFTWARE: &str = "cron,curl,git,nginx-light,postgresql,python3-venv,restic";
 const UP: &str = "up --yes --profile backups";
 const SQL: &str = "cd /; runuser -u postgres -- psql --quiet --no-align --tuples-only booking --command";
 const UPLOAD: &str = "/srv/sites/physics/uploads/poster";

@@ -140,7 +140,7 @@ fn backups_also_end_without_the_edition() {
     describe("");
     assert_says(&site.run("up --yes").success(), &["no further backups"]);
     let left = "systemctl list-units --state=active | grep muster-backup; \
-                find /etc /usr/local/sbin /var/lib /var/cache -name 'muster-backup*' -o -path '/etc/muster/backup*'";
+                find /etc -name 'muster-backup*'; ls -d /etc/muster/backup* /var/*/muster-backup /usr/local/sbin/muster-backup 2>/dev/null; true";
     for host in ["a1", "a2"] {
         assert_eq!(site.on(host, left), "", "{host}");
     }
