@@ -1,7 +1,7 @@
 #!/bin/sh
 # Gives each job a temporary folder in `job_tmp`. A link in $records names it, so that it is also found after the setting has changed.
 # slurm-job-tmp prolog:      creates it.
-# slurm-job-tmp task_prolog: prints the line that sets TMPDIR.
+# slurm-job-tmp task_prolog: prints the lines that set TMPDIR, and show the folder to containers.
 # slurm-job-tmp epilog:      deletes it.
 # slurm-job-tmp sweep:       deletes those of jobs that have ended without an epilog.
 set -u
@@ -35,6 +35,12 @@ print_variable() {
   case ${TMPDIR:-/tmp} in
   "$folder"/*) ;;
   /tmp | /tmp/ | /tmp/user/* | */slurm-job.[0-9]*) echo "export TMPDIR=$folder" ;;
+  esac
+  # Apptainer's containers get /tmp and /var/tmp by themselves.
+  case $folder in /tmp/* | /var/tmp/*) return ;; esac
+  case ,${APPTAINER_BINDPATH:-}, in
+  *",${folder%/*},"*) ;;
+  *) echo "export APPTAINER_BINDPATH=${folder%/*}${APPTAINER_BINDPATH:+,$APPTAINER_BINDPATH}" ;;
   esac
 }
 
