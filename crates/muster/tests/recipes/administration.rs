@@ -261,6 +261,7 @@ fn slurm_swarm_and_nfs_keep_working_when_the_baseline_is_added() {
 /// The variables without which some role of a recipe is refused.
 fn required_variables(recipe: &str) -> &'static str {
     match recipe {
+        "apptainer" => "folder: /opt/apptainer",
         "galaxy" => "galaxy/containers: true, proxy/routes: [{ host: lab.example, group: editor, port: 8080 }]",
         "kubernetes" => "folder: /opt/kubernetes",
         "monitoring" => "monitoring/webhooks: ['http://127.0.0.1:8065/']",
@@ -275,6 +276,8 @@ fn with_required_roles(role: &str) -> String {
     match role {
         "galaxy/editor" => format!("proxy/backend, {role}"),
         "galaxy/worker" => format!("galaxy/docker, {role}"),
+        "jupyterhub/compute" => format!("slurm/compute, {role}"),
+        "jupyterhub/hub" => format!("slurm/head, {role}"),
         "monitoring/grafana" | "monitoring/usage" => format!("monitoring/node, {role}"),
         _ => role.to_owned(),
     }

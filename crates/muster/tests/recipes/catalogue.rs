@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use muster_testkit::kubernetes::{require_micromamba, with_programs};
 use muster_testkit::storage::unpacked;
-use muster_testkit::{Sandbox, figure, guide, program, require_nodes};
+use muster_testkit::{Sandbox, figure, free_port, guide, program, require_nodes};
 
+use crate::administration::assert_says;
 use crate::site::run_script;
 
 const LIMIT: Duration = Duration::from_hours(1);
@@ -73,6 +74,30 @@ fn with_kubernetes() -> Sandbox {
     with_programs(new_sandbox())
 }
 
+/// Puts Apptainer where the test of its recipe expects it.
+fn with_apptainer() -> Sandbox {
+    require_micromamba();
+    let sandbox = new_sandbox();
+    let create =
+        "micromamba create --yes --quiet --prefix ./recipes/apptainer-programs --channel conda-forge apptainer=1.4.5";
+    guide::shell(&sandbox, create).wait_within(LIMIT).success();
+    sandbox
+}
+
+fn passes(sandbox: &Sandbox, recipe: &str, scenarios: &str) {
+    let report =
+        sandbox.start(&["recipe", "test", recipe, "--only", scenarios, "--json"]).wait_within(LIMIT).success().json();
+    assert_eq!(report["scenarios"].as_array().unwrap().len(), 1 + scenarios.split(',').count(), "{report}");
+}
+
+/// Runs `web/test/notebooks.js`, which has its own cluster.
+fn notebooks_work_in_chromium() {
+    let (sandbox, web) = (new_sandbox(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../web"));
+    let (program, root) = (sandbox.program().display(), sandbox.root().display());
+    let script = format!("cd '{web}'; node test/notebooks.js '{program}' '{root}' {}", free_port());
+    guide::shell(&sandbox, &script).wait_within(LIMIT).success();
+}
+
 /// The user has the command `docker`.
 fn with_docker() -> Sandbox {
     let sandbox = new_sandbox();
@@ -125,6 +150,32 @@ fn the_quick_recipes_that_no_other_test_uses_start() {
     run_script(&new_sandbox(), "starts");
 }
 
+#[test]
+fn notebooks_and_containers_are_refused_where_they_cannot_work() {
+    let sandbox = Sandbox::new(program!());
+    let validate = |vars: &str, head: &str, compute: &str| {
+        let group = |recipes: &str| format!("{{ recipe: [{recipes}], image: debian-12 }}");
+        let groups = format!("head: {}, some: {}, more: {}", group(head), group(compute), group("slurm/compute"));
+        sandbox.write("cluster.yaml", &format!("cluster: lab\nvars: {{ {vars} }}\ngroups: {{ {groups} }}\n"));
+        sandbox.muster(&["validate", "--json"])
+    };
+    let (hub, lab, containers) =
+        ("slurm/head, jupyterhub/hub", "slurm/compute, jupyterhub/compute", "slurm/compute, apptainer");
+    validate("notebook_partitions: [debug]", hub, lab).success();
+    validate("folder: /opt/apptainer", "slurm/head", containers).success();
+    for (vars, head, compute, cause) in [
+        ("", hub, lab, "notebooks would fail on the nodes of `more`"),
+        ("", hub, "slurm/compute", "no node can run notebooks"),
+        ("", "slurm/head", "jupyterhub/hub", "the hub submits jobs"),
+        ("notebook_partitions: [debug], certificate: /etc/site.pem", hub, lab, "belong together"),
+        ("", "slurm/head", containers, "has no package of Apptainer"),
+        ("folder: /opt/apptainer, package: apptainer", "slurm/head", containers, "only one source"),
+        ("folder: /usr/local", "slurm/head", containers, "works without this recipe"),
+    ] {
+        assert_says(&validate(vars, head, compute).exits(65), cause);
+    }
+}
+
 macro_rules! soak {
     ($($name:ident: $($call:expr),+;)*) => {
         $(#[test]
@@ -154,6 +205,9 @@ soak! {
     guide_of_kubernetes: require_micromamba(), follow("kubernetes");
     galaxy: survives_failures("galaxy"), follow("galaxy");
     slurm: protects_data("slurm", 3);
+    jupyterhub: passes(&new_sandbox(), "jupyterhub", "edit,remove");
+    notebooks_in_chromium: notebooks_work_in_chromium();
+    apptainer: passes(&with_apptainer(), "apptainer", "edit,remove");
     cqueue: protects_data("cqueue", 3);
     dataavenue: protects_data("dataavenue", 3);
     gislab: protects_data("gislab", 2);
@@ -170,11 +224,15 @@ soak! {
 }
 
 mod debian_13 {
-    use super::{LIMIT, new_sandbox, require_nodes, with_kubernetes};
+    use super::{LIMIT, new_sandbox, require_nodes, with_apptainer, with_kubernetes};
 
     fn starts(recipe: &str) {
         require_nodes();
-        let sandbox = if recipe == "kubernetes" { with_kubernetes() } else { new_sandbox() };
+        let sandbox = match recipe {
+            "apptainer" => with_apptainer(),
+            "kubernetes" => with_kubernetes(),
+            _ => new_sandbox(),
+        };
         sandbox.start(&["recipe", "test", recipe, "--only=create", "--image=debian-13"]).wait_within(LIMIT).success();
     }
 
@@ -191,7 +249,7 @@ mod debian_13 {
     }
 
     recipes! {
-        balancer baseline cqueue dataavenue galaxy galera gislab gluster hello kubernetes logs
+        apptainer balancer baseline cqueue dataavenue galaxy galera gislab gluster hello jupyterhub kubernetes logs
         memcached monitoring nfs openvpn proxy rabbitmq registry slurm spark swarm
     }
 
