@@ -16,6 +16,7 @@ systems:
       modules: [lmod]
       ldap: [sssd-ldap, libnss-sss, libpam-sss]
       pam: [libpam-slurm-adopt]
+      sessions: [libpam-systemd]
       nfs_client: [nfs-common]
       nfs_server: [nfs-kernel-server]
       sftp: [sshfs, bindfs]
@@ -46,6 +47,7 @@ systems:
       modules: [Lmod]
       ldap: [sssd-ldap]
       pam: [slurm-pam_slurm]
+      sessions: [systemd-pam]
       nfs_client: [nfs-utils]
       nfs_server: [nfs-utils]
       sftp: [fuse-sshfs, bindfs, policycoreutils-python-utils]
@@ -127,6 +129,7 @@ vars:
         admin: { type: bool, default: false, help: whether the user is a Slurm administrator }
         shell: { type: text, default: "", help: "the login shell; without it, a new account gets /bin/bash, and that of an existing host keeps its own" }
         ssh_authorized_keys: { type: list, items: { type: text }, default: [], help: public keys for logging in over SSH }
+        quota: { type: text, default: "", pattern: "([1-9][0-9]{0,5}[MGT]|none)?", help: "replaces `home_quota` for this user, as in 1T, or `none`" }
         mail: { type: text, default: "", pattern: "([A-Za-z0-9_][A-Za-z0-9_.+=%'-]*@[A-Za-z0-9][A-Za-z0-9.-]*)?", help: where mail about the user's jobs goes }
   unix_groups:
     type: list
@@ -176,6 +179,15 @@ vars:
       ca: { type: text, default: "", help: "the certificate of the relay's CA, in PEM; by default those of the system" }
       domain: { type: text, default: "", pattern: "[A-Za-z0-9.-]*", help: "mail for a user without `mail` goes to NAME@DOMAIN" }
   restrict_logins: { type: bool, default: false, help: whether users may log in to a compute node only while they have a job there }
+  login_limits:
+    type: mapping
+    default: ~
+    help: "what all log-ins of a user may use on the head or a login node, as in `{cpus: 4, memory: 8G}`; administrators have no limits"
+    keys:
+      cpus: { type: number, default: 0, min: 0, max: 10000, help: processors; 0 is any number }
+      memory: { type: text, default: "", pattern: "([1-9][0-9]{2,5}M|[1-9][0-9]{0,5}[GT])?", help: "memory, at least 100M" }
+  hide_gpus: { type: bool, default: false, help: "whether users can use the GPUs of compute nodes only in jobs, and not in log-ins" }
+  home_quota: { type: text, default: "", pattern: "([1-9][0-9]{0,5}[MGT])?", help: "how much each user may store on the disk of the homes, as in 200G" }
   shared:
     type: list
     default: []
@@ -191,6 +203,7 @@ vars:
           help: "`SERVER:/PATH` for NFS, or a path that all nodes have mounted, as of a volume; by default `slurm/storage` or the head serves it"
         mode: { type: text, default: "0755", pattern: "[0-7]{3,4}", help: "its permissions, if it has to be created" }
         options: { type: text, default: "", pattern: "[A-Za-z0-9_=,.:-]*", help: options for mounting it with NFS }
+        clean_after: { type: text, default: "", pattern: "([1-9][0-9]{0,3}(d|h|min))?", help: "files that are unused for this time are deleted, as in 30d" }
   shared_protocol: { type: text, default: auto, choices: [auto, nfs, sftp], help: "how the cluster serves `shared`; auto is NFS, or SFTP if the server cannot run that" }
   shared_home: { type: bool, default: false, help: "whether sandbox nodes or containers get one /home from their provider; `shared` works everywhere" }
   mpi: { type: bool, default: false, help: "whether Open MPI and compilers are installed, and `srun` uses PMIx" }
@@ -253,6 +266,9 @@ let:
   serves_nfs: "{{ let.is_server and let.own_folders | length > 0 and let.protocol == 'nfs' }}"
   # Plans list the ports before the survey has chosen the protocol.
   if_nfs: "{{ ', if it can serve NFS' if vars.shared_protocol == 'auto' }}"
+  has_quotas: "{{ vars.home_quota != '' or vars.users | selectattr('quota') | rejectattr('quota', 'eq', 'none') | list | length > 0 }}"
+  limits_logins: "{{ vars.login_limits or vars.hide_gpus }}"
+  cleaned_folders: "{{ vars.shared | selectattr('clean_after') | list }}"
   check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
 
   further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
@@ -372,6 +388,8 @@ features:
       /usr/local/lib/slurm/host.sh: { source: built-in/host.sh }
       /usr/local/lib/slurm/read.sh: { source: lib/read.sh }
       /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
+      /usr/local/lib/slurm/limits.sh: { source: limits/limits.sh }
+      /usr/local/lib/slurm/check-limits.sh: { source: limits/check-limits.sh }
       /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/srun_epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/bin/slurm-efficiency: { source: bin/slurm-efficiency.sh, mode: "0755" }
@@ -443,6 +461,8 @@ features:
       /etc/systemd/system/slurm-upkeep.service: { source: units/upkeep.service }
       /usr/local/sbin/slurm-node: { source: bin/slurm-node.sh, mode: "0755" }
       /usr/local/sbin/slurm-logins: { source: bin/slurm-logins.sh, mode: "0755" }
+      /usr/local/sbin/slurm-login-limits: { source: limits/slurm-login-limits.sh, mode: "0755" }
+      /usr/local/sbin/slurm-quotas: { source: limits/slurm-quotas.sh, mode: "0755" }
       /usr/local/sbin/slurm-lost-jobs: { source: bin/slurm-lost-jobs.sh, mode: "0755" }
       /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
     reload:
@@ -450,6 +470,14 @@ features:
       - { name: slurm-upkeep, files: [/etc/slurm/settings, /usr/local/sbin/slurm-node], command: slurm-node configure }
     units:
       slurm-upkeep: { files: [/etc/slurm/settings, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins] }
+
+  login_limits:
+    when: limits_logins
+    packages: "{{ system.sessions }}"
+    files:
+      /etc/systemd/system/user-runtime-dir@.service.d/60-slurm.conf: { source: limits/user-runtime-dir.conf }
+    reload:
+      - { name: slurm-sessions, files: [/etc/systemd/system/user-runtime-dir@.service.d/60-slurm.conf], command: systemctl daemon-reload }
 
 roles:
   head:
@@ -537,8 +565,22 @@ roles:
       - name: slurmctld
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf]
         command: "{{ 'slurm-start slurmctld' if let.starts_controller else 'echo slurmctld starts with the first compute node' }}"
-    features: &controller_features
-      mail:
+    features:
+      quotas: &quotas
+        when: has_quotas
+        packages: "{{ ['quota'] if let.is_server else [] }}"
+        reload:
+          # The first time, it counts all files.
+          - { name: slurm-quotas, files: [/etc/slurm/settings], command: slurm-quotas apply, timeout: 6h, on_remove: skip }
+      cleaning: &cleaning
+        when: cleaned_folders
+        files:
+          /usr/local/sbin/slurm-clean: { source: limits/slurm-clean.sh, mode: "0755" }
+          /etc/systemd/system/slurm-clean.service: { source: limits/slurm-clean.service }
+          /etc/systemd/system/slurm-clean.timer: { source: limits/slurm-clean.timer }
+        units:
+          slurm-clean.timer:
+      mail: &mail
         when: mail
         packages: [python3, ca-certificates]
         files:
@@ -578,7 +620,7 @@ roles:
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf, /etc/systemd/system/slurmctld.service.d/muster.conf]
         # Stopped first, so that slurm-start leaves the head's partitions alone.
         command: systemctl daemon-reload && systemctl enable slurmctld && systemctl stop slurmctld && slurm-start slurmctld
-    features: *controller_features
+    features: { mail: *mail }
     health:
       command: slurm-check munge slurmctld{{ let.check_folders }}
       timeout: 60s
@@ -588,6 +630,7 @@ roles:
     optional: true
     data:
       folders: *served
+    features: { quotas: *quotas, cleaning: *cleaning }
     health:
       command: "{{ 'systemctl is-active slurm-shares' if let.folders else fail('`slurm/storage` has nothing to serve; list folders under `shared`') }}"
 

@@ -6,6 +6,8 @@
 mod elastic;
 #[path = "slurm/jobs.rs"]
 mod jobs;
+#[path = "slurm/limits.rs"]
+mod limits;
 #[path = "slurm/production.rs"]
 mod production;
 #[path = "slurm/recorded.rs"]

@@ -3,9 +3,11 @@
 # slurm-logins restricts:    succeeds if they apply to $PAM_USER. If this program is missing, they apply to nobody.
 set -eu
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
-node='' roles='' restrict_logins='' admins=''
+node='' roles='' restrict_logins=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
 pam=/etc/pam.d/sshd
 mark='# slurm-logins'
 
@@ -33,11 +35,6 @@ case ${1:-} in
 # Users submit their first job on the head or a login node.
 apply) case $roles in *" head "* | *" login "*) rewrite no ;; *" compute "*) rewrite "$restrict_logins" ;; *) rewrite no ;; esac ;;
 remove) rewrite no ;;
-restricts)
-  [ "$(id -u "${PAM_USER:?}")" != 0 ] || exit 1
-  case $admins in *" $PAM_USER "*) exit 1 ;; esac
-  # Muster itself logs in as such a user.
-  if sudo -nlU "$PAM_USER" /bin/sh > /dev/null 2>&1; then exit 1; fi
-  ;;
+restricts) if is_administrator "${PAM_USER:?}"; then exit 1; fi ;;
 *) echo "usage: slurm-logins apply|remove" >&2; exit 2 ;;
 esac

@@ -2,6 +2,7 @@
 # slurm-node configure: chooses the plugins that this node can run.
 # slurm-node prepare:   runs before each start of slurmd.
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
+# slurm-node stopped:   runs after that, and ends the limits of users if the recipe leaves.
 set -u
 node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes='' mail='' slurm_user=''
 # shellcheck source=/dev/null
@@ -110,8 +111,26 @@ warn_of_dropped_mail() {
   fi
 }
 
+# For new homes and new administrators, and for settings that have left the file.
+watch_limits() {
+  while :; do
+    slurm-login-limits apply
+    slurm-quotas apply
+    sleep 60
+  done
+}
+
+stopped() {
+  # shellcheck source=/dev/null
+  . /usr/local/lib/slurm/host.sh
+  unit_is_ending slurm-upkeep.service && [ "$(systemctl is-system-running)" != stopping ] || return 0
+  slurm-login-limits remove
+  slurm-quotas remove
+}
+
 upkeep() {
   configure
+  watch_limits &
   if [ "$resolves_names" = yes ]; then slurm-names watch & fi
   while sleep 10; do
     if has_role compute; then
@@ -132,5 +151,6 @@ case ${1:-} in
 configure) configure ;;
 prepare) prepare ;;
 upkeep) upkeep ;;
-*) echo "usage: slurm-node configure|prepare|upkeep" >&2; exit 2 ;;
+stopped) stopped ;;
+*) echo "usage: slurm-node configure|prepare|upkeep|stopped" >&2; exit 2 ;;
 esac

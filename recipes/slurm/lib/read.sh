@@ -149,3 +149,9 @@ has_own_files() {
     exit 1
   }
 }
+
+# is_administrator USER: root, a user with `admin: true` in the settings, or one who may use sudo, as Muster itself does.
+is_administrator() {
+  case " root ${admins:-} " in *" $1 "*) return 0 ;; esac
+  [ "$(id -u -- "$1")" = 0 ] || sudo -nlU "$1" /bin/sh > /dev/null 2>&1
+}

@@ -1,6 +1,7 @@
 //! The Slurm example on hosts with systemd, which are added and removed while jobs run.
 
 mod campus;
+mod cleaning;
 mod edits;
 mod mail;
 mod safety;

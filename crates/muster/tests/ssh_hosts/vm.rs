@@ -1,6 +1,7 @@
 //! A virtual machine as host, with its own kernel and a real boot. It takes minutes, so only the soak runs it.
 
 mod arm64;
+mod limits;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
