@@ -21,8 +21,6 @@ systems:
       nfs_server: [nfs-kernel-server]
       sftp: [sshfs, bindfs]
       certificates: /etc/ssl/certs/ca-certificates.crt
-      # Whether `sinfo` omits nodes that are off, unless it is told otherwise.
-      hides_cloud_nodes: true
       user: slurm
       state: /var/lib/slurm/slurmctld
       spool: /var/lib/slurm/slurmd
@@ -31,10 +29,10 @@ systems:
       plain_units: false
       # Whether the packages come from EPEL: they install a slurm.conf, and need the repository CRB.
       from_epel: false
-  debian-13: { values: { slurm: "24.11", hides_cloud_nodes: false } }
+  debian-13: { values: { slurm: "24.11" } }
   ubuntu-22.04: { refused: "its Slurm 21.08 lacks cgroup v2 and settings that the recipe needs, so upgrade the host to Ubuntu 24.04" }
-  ubuntu-24.04: { tested: false, values: { slurm: "23.11", hides_cloud_nodes: false } }
-  ubuntu-26.04: { tested: false, values: { slurm: "25.11", hides_cloud_nodes: false } }
+  ubuntu-24.04: { tested: false, values: { slurm: "23.11" } }
+  ubuntu-26.04: { tested: false, values: { slurm: "25.11" } }
   rocky-9:
     tested: false
     values: &epel
@@ -59,7 +57,7 @@ systems:
       mariadb: /etc/my.cnf.d
       plain_units: true
       from_epel: true
-  rocky-10: { tested: false, values: { <<: *epel, slurm: "26.05", hides_cloud_nodes: false } }
+  rocky-10: { tested: false, values: { <<: *epel, slurm: "26.05" } }
   redhat: { refused: it has the names of packages only for versions 9 and 10 of Rocky Linux and its relatives }
 
 vars:
@@ -81,6 +79,23 @@ vars:
     edition_default: hosts
     choices: [cluster, hosts]
     help: "with `hosts`, the default with the edition, hosts that join keep their own names in Slurm, and jobs can resolve all names"
+  existing_cluster:
+    type: text
+    default: ""
+    pattern: "([a-z0-9][a-z0-9_-]{0,39})?"
+    help: "the `ClusterName` of a Slurm that the head has already; the cluster keeps that name, the accounting and the job numbers"
+  own_packages:
+    type: mapping
+    default: ~
+    help: "the Slurm that the hosts get from one of your `repositories`, as in `{release: '24.11', names: slurm-smd}`"
+    irreversible: a newer Slurm converts the accounting and the state of the jobs
+    keys:
+      release: { type: text, pattern: "22\\.05|23\\.(02|11)|(2[4-9]|3[0-9])\\.(05|11)", help: its release }
+      names:
+        type: text
+        default: system
+        choices: [system, slurm-smd]
+        help: "whether the packages are named as those of the system, or as SchedMD's sources name them for Debian"
   gpus:
     type: list
     default: []
@@ -249,6 +264,17 @@ let:
   # The node's name in Slurm.
   name: "{{ surveyed('name') or node.name }}"
   roles: "{{ group.recipes | select('startingwith', 'slurm/') | map('replace', 'slurm/', '') | list }}"
+  cluster_name: "{{ vars.existing_cluster or cluster }}"
+  release: "{{ vars.own_packages.release if vars.own_packages else system.slurm }}"
+  has_smd_names: "{{ vars.own_packages and vars.own_packages.names == 'slurm-smd' and not system.from_epel }}"
+  smd_packages:
+    common: [munge, slurm-smd-client, iproute2]
+    head: [slurm-smd-slurmctld, slurm-smd-slurmdbd, mariadb-server]
+    backup: [slurm-smd-slurmctld]
+    compute: [slurm-smd-slurmd]
+    pam: [slurm-smd-libpam-slurm-adopt]
+  packages: "{{ let.smd_packages if let.has_smd_names else system }}"
+  client_package: "{{ 'slurm' if system.from_epel else 'slurm-smd-client' if let.has_smd_names else 'slurm-client' }}"
   # All daemons have to agree on the account of the head's controller.
   slurm_user: "{{ surveyed('slurm_user') or system.user }}"
   starts_controller: "{{ 'head' in let.roles and (vars.production or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
@@ -282,8 +308,14 @@ let:
     {% endfor %}
     {% endfor %}
   key_holder: { name: slurm-keys, system: true, shell: /usr/sbin/nologin, homedir: /var/lib/slurm-keys, expiredate: "1970-01-02" }
-  # As Debian's packages create it, for a node of another system.
+  # As Debian's packages create it, for a node of another system or with other packages.
   controller_account: { name: slurm, system: true, shell: /usr/sbin/nologin, uid: 64030 }
+
+  # It runs before the recipe's files replace the former settings. slurm-takeover does the rest.
+  save_former_settings: >-
+    test -e /etc/slurm/settings || grep -qs '^# Written by Muster' /etc/slurm/slurm.conf ||
+    { mkdir -p /var/backups && saved=$(mktemp -d /var/backups/slurm-takeover-XXXXXX) &&
+    { test ! -e /etc/slurm || cp -RLp /etc/slurm/. "$saved/etc"; } && sync -f "$saved" && ln -sfT "$saved" /var/lib/slurm-takeover; }
 
   # The nodes of slurm.conf and gres.conf, as JSON. Those that are created on demand have the size that the file gives them.
   compute_nodes: |
@@ -352,7 +384,7 @@ secrets:
 data:
   membership: { kind: disposable, paths: [/etc/slurm/slurm.conf, /var/lib/slurm/slurmd/conf-cache, /var/spool/slurmd, /var/spool/slurm/d] }
   directory: { kind: disposable, paths: "/etc/sssd/{{ 'sssd.conf' if vars.ldap else 'unused' }}" }
-packages: "{{ system.common }}"
+packages: "{{ let.packages.common }}"
 starts: [munge]
 shared_folders:
   /home: { when: shared_home }
@@ -367,7 +399,7 @@ cloud_init:
     + ((surveyed('group_ids') or '[]') | from_json + (surveyed('primary_groups') or '[]') | from_json)
       | selectattr('name', 'in', vars.users | map(attribute='name') | list) | list
     + ([dict(let.key_holder, ssh_authorized_keys=let.held_keys.splitlines())] if let.held_keys else [])
-    + ([let.controller_account] if let.slurm_user == 'slurm' and system.user != 'slurm' else []) }}"
+    + ([let.controller_account] if let.slurm_user == 'slurm' and (system.user != 'slurm' or let.has_smd_names) else []) }}"
   bootcmd:
     "{{ [\"if dnf -q repolist --disabled | grep -q '^crb '; then dnf -y install dnf-plugins-core && dnf config-manager --set-enabled crb; fi\"]
     if system.from_epel else [] }}"
@@ -514,7 +546,7 @@ roles:
         verify: slurm-state verify-accounting
     secrets:
       database_password: { bytes: 24, as: text, help: password of slurmdbd for MariaDB }
-    packages: "{{ system.head + (system.compilers if vars.mpi else []) }}"
+    packages: "{{ let.packages.head + (system.compilers if vars.mpi else []) }}"
     starts: [mariadb, slurmdbd, slurmctld]
     internal_ports: [6817, 6819]
     files:
@@ -533,6 +565,8 @@ roles:
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
       /usr/local/lib/slurm/check-head.sh: { source: lib/check-head.sh }
       /usr/local/lib/slurm/mailprog: { source: mail/mailprog.sh, mode: "0755" }
+      /usr/local/lib/slurm/check-takeover.sh: { source: takeover/check-takeover.sh }
+      /usr/local/lib/slurm/takeover.sh: { source: takeover/takeover.sh }
       /usr/local/lib/slurm/dump: { source: built-in/galera/dump.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
@@ -545,7 +579,10 @@ roles:
       /usr/local/sbin/slurm-resume: { source: bin/slurm-resume.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
       /usr/local/sbin/slurm-state: { source: bin/slurm-state.sh, mode: "0755" }
+      /usr/local/sbin/slurm-takeover: { source: takeover/slurm-takeover.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
+    cloud_init:
+      bootcmd: "{{ [let.save_former_settings] if vars.existing_cluster else [] }}"
     reload:
       - name: units
         files:
@@ -554,7 +591,8 @@ roles:
         command: systemctl daemon-reload{{ " && systemctl enable mariadb slurmdbd slurmctld" if system.plain_units }}
       - name: database
         files: [/etc/slurm/accounting.sql]
-        command: systemctl start mariadb && mariadb < /etc/slurm/accounting.sql
+        command: slurm-takeover && systemctl start mariadb && mariadb < /etc/slurm/accounting.sql
+        timeout: 24h
       # A new release converts the database first.
       - { name: slurmdbd, files: [/etc/slurm/slurmdbd.conf], command: slurm-start slurmdbd, timeout: 24h }
       - name: accounts
@@ -597,7 +635,7 @@ roles:
     description: a second slurmctld, which takes over while the head is lost
     optional: true
     needs: [head]
-    packages: "{{ system.backup }}"
+    packages: "{{ let.packages.backup }}"
     starts: [slurmctld]
     internal_ports: [6817]
     files:
@@ -637,7 +675,7 @@ roles:
   compute:
     description: slurmd, which gets its configuration from the head
     needs: [head]
-    packages: "{{ system.compute + (system.pam if vars.restrict_logins else []) }}"
+    packages: "{{ let.packages.compute + (let.packages.pam if vars.restrict_logins else []) }}"
     starts: [slurmd]
     internal_ports: [6818]
     files:

@@ -1,7 +1,7 @@
 #!/bin/sh
 # slurm-check-update: fails if an update of the packages would bring a release of Slurm that cannot work in this cluster.
 set -eu
-roles='' node=''
+roles='' node='' client_package=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
@@ -16,9 +16,8 @@ fail() {
 }
 
 [ "$roles" != " storage " ] || exit 0
-[ "${package_manager?}" = apt-get ] && package=slurm-client || package=slurm
-installed=$(package_version "$package")
-next=$(package_update "$package")
+installed=$(package_version "$client_package")
+next=$(package_update "$client_package")
 next=${next%%[!0-9.]*}
 [ -n "$next" ] && [ "$(release_number "$next")" != "$(release_number "$installed")" ] || exit 0
 

@@ -38,15 +38,17 @@ configure() {
   if is_controller && [ ! -d $mail_spool ]; then install -d -m 700 -o "$slurm_user" $mail_spool; fi
   if systemctl is-active --quiet slurmd; then touch $started; fi
   reason=$(obstacle)
+  # A cluster that was taken over continues its numbers.
+  numbers=$(sed 's/^/FirstJobId=/' /var/lib/slurm/first-job-id 2> /dev/null)
   if [ -z "$reason" ]; then
-    write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity
+    write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity ${numbers:+"$numbers"}
     write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v2 \
       ConstrainCores=yes ConstrainRAMSpace=yes ConstrainSwapSpace=yes ConstrainDevices=yes
     rm -f /run/muster/warnings/slurm-cgroups
     return
   fi
   write /etc/slurm/node.conf ProctrackType=proctrack/linuxproc TaskPlugin=task/none SlurmdParameters=config_overrides \
-    JobAcctGatherParams=OverMemoryKill,UsePss
+    JobAcctGatherParams=OverMemoryKill,UsePss ${numbers:+"$numbers"}
   write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v1
   if has_role compute && [ "$production" = yes ]; then
     mkdir -p /run/muster/warnings
@@ -141,7 +143,7 @@ upkeep() {
     fi
     # Slurm often takes the jobs of a login node for those of the head.
     if has_role head && [ "$has_login_nodes" = no ] && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
-    if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
+    if has_role head && [ ! -e /var/lib/slurm-takeover ] && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
     if [ "$production" = yes ] && is_controller; then write_metrics; fi
     if is_controller; then warn_of_dropped_mail; fi
   done

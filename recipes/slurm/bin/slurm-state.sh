@@ -241,6 +241,8 @@ keep_partitions() {
   case $roles in *" head "*) ;; *) return 0 ;; esac
   # After an edit, the file has them already. A controller that has crashed cannot be asked.
   [ ! -e /run/slurm-start.closed ] && [ -n "${MAINPID:-}" ] || return 0
+  # This is the controller of a former Slurm.
+  [ ! -e /var/lib/slurm-takeover ] || return 0
   shown=$(timeout 20 scontrol --all --oneliner show partitions)
 
   closed=$(echo "$shown" | partitions_closed_by_hand $conf | xargs)

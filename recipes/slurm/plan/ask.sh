@@ -15,7 +15,11 @@ if grep -qsx has_foreign_conf=yes /etc/slurm/settings; then echo "had_foreign_co
 
 # The installed release, or else the one that would be installed.
 [ "${package_manager?}" = apt-get ] && package=slurm-client || package=slurm
-{ package_version "$package" || command -v sinfo > /dev/null || package_candidate "$package"; } | sed -n 's/^\([0-9][0-9]\.[0-9][0-9]\).*/release \1/p'
+own_release='{{ vars.own_packages.release if vars.own_packages }}'
+own_names='{{ vars.own_packages.names if vars.own_packages }}'
+[ "$package$own_names" != slurm-clientslurm-smd ] || package=slurm-smd-client
+{ package_version "$package" || echo "$own_release" | grep . || command -v sinfo > /dev/null || package_candidate "$package"; } |
+  sed -n 's/^\([0-9][0-9]\.[0-9][0-9]\).*/release \1/p'
 
 echo "noexec $(for folder in /var/lib/slurm/slurmd /var/spool/slurm/d; do allows_programs $folder || echo $folder; done | xargs)"
 if ${has_selinux:?}; then echo "has_selinux yes"; fi

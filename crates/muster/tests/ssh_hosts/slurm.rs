@@ -6,6 +6,7 @@ mod edits;
 mod mail;
 mod safety;
 mod site;
+mod takeover;
 mod workflows;
 
 use std::time::Instant;
