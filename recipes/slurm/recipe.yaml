@@ -16,12 +16,11 @@ systems:
       modules: [lmod]
       ldap: [sssd-ldap, libnss-sss, libpam-sss]
       pam: [libpam-slurm-adopt]
+      sessions: [libpam-systemd]
       nfs_client: [nfs-common]
       nfs_server: [nfs-kernel-server]
       sftp: [sshfs, bindfs]
       certificates: /etc/ssl/certs/ca-certificates.crt
-      # Whether `sinfo` omits nodes that are off, unless it is told otherwise.
-      hides_cloud_nodes: true
       user: slurm
       state: /var/lib/slurm/slurmctld
       spool: /var/lib/slurm/slurmd
@@ -30,10 +29,10 @@ systems:
       plain_units: false
       # Whether the packages come from EPEL: they install a slurm.conf, and need the repository CRB.
       from_epel: false
-  debian-13: { values: { slurm: "24.11", hides_cloud_nodes: false } }
+  debian-13: { values: { slurm: "24.11" } }
   ubuntu-22.04: { refused: "its Slurm 21.08 lacks cgroup v2 and settings that the recipe needs, so upgrade the host to Ubuntu 24.04" }
-  ubuntu-24.04: { tested: false, values: { slurm: "23.11", hides_cloud_nodes: false } }
-  ubuntu-26.04: { tested: false, values: { slurm: "25.11", hides_cloud_nodes: false } }
+  ubuntu-24.04: { tested: false, values: { slurm: "23.11" } }
+  ubuntu-26.04: { tested: false, values: { slurm: "25.11" } }
   rocky-9:
     tested: false
     values: &epel
@@ -46,6 +45,7 @@ systems:
       modules: [Lmod]
       ldap: [sssd-ldap]
       pam: [slurm-pam_slurm]
+      sessions: [systemd-pam]
       nfs_client: [nfs-utils]
       nfs_server: [nfs-utils]
       sftp: [fuse-sshfs, bindfs, policycoreutils-python-utils]
@@ -57,7 +57,7 @@ systems:
       mariadb: /etc/my.cnf.d
       plain_units: true
       from_epel: true
-  rocky-10: { tested: false, values: { <<: *epel, slurm: "26.05", hides_cloud_nodes: false } }
+  rocky-10: { tested: false, values: { <<: *epel, slurm: "26.05" } }
   redhat: { refused: it has the names of packages only for versions 9 and 10 of Rocky Linux and its relatives }
 
 vars:
@@ -79,6 +79,23 @@ vars:
     edition_default: hosts
     choices: [cluster, hosts]
     help: "with `hosts`, the default with the edition, hosts that join keep their own names in Slurm, and jobs can resolve all names"
+  existing_cluster:
+    type: text
+    default: ""
+    pattern: "([a-z0-9][a-z0-9_-]{0,39})?"
+    help: "the `ClusterName` of a Slurm that the head has already; the cluster keeps that name, the accounting and the job numbers"
+  own_packages:
+    type: mapping
+    default: ~
+    help: "the Slurm that the hosts get from one of your `repositories`, as in `{release: '24.11', names: slurm-smd}`"
+    irreversible: a newer Slurm converts the accounting and the state of the jobs
+    keys:
+      release: { type: text, pattern: "22\\.05|23\\.(02|11)|(2[4-9]|3[0-9])\\.(05|11)", help: its release }
+      names:
+        type: text
+        default: system
+        choices: [system, slurm-smd]
+        help: "whether the packages are named as those of the system, or as SchedMD's sources name them for Debian"
   gpus:
     type: list
     default: []
@@ -127,6 +144,8 @@ vars:
         admin: { type: bool, default: false, help: whether the user is a Slurm administrator }
         shell: { type: text, default: "", help: "the login shell; without it, a new account gets /bin/bash, and that of an existing host keeps its own" }
         ssh_authorized_keys: { type: list, items: { type: text }, default: [], help: public keys for logging in over SSH }
+        quota: { type: text, default: "", pattern: "([1-9][0-9]{0,5}[MGT]|none)?", help: "replaces `home_quota` for this user, as in 1T, or `none`" }
+        mail: { type: text, default: "", pattern: "([A-Za-z0-9_][A-Za-z0-9_.+=%'-]*@[A-Za-z0-9][A-Za-z0-9.-]*)?", help: where mail about the user's jobs goes }
   unix_groups:
     type: list
     default: []
@@ -161,7 +180,29 @@ vars:
       start_tls: { type: bool, default: true, help: "whether `ldap://` is encrypted" }
       ca: { type: text, default: "", help: "the certificate of the server's CA, in PEM; by default those of the system" }
       bind_dn: { type: text, default: "", pattern: ".*", help: "the account for searches; its password is the file's secret `ldap_password`" }
+  mail:
+    type: mapping
+    default: ~
+    help: "how mail about jobs is sent, as in `{relay: smtp.example.org, from: lab@example.org}`"
+    keys:
+      relay:
+        type: text
+        pattern: "(smtps?://)?([A-Za-z0-9][A-Za-z0-9.-]*|\\[[0-9a-fA-F:]+\\])(:[1-9][0-9]{0,4})?"
+        help: "the server, as `HOST`, `HOST:PORT`, or `smtps://HOST` for TLS on port 465"
+      from: { type: text, pattern: "[A-Za-z0-9_][A-Za-z0-9_.+=%'-]*@[A-Za-z0-9][A-Za-z0-9.-]*", help: the address of the sender }
+      user: { type: text, default: "", pattern: "[ -~]*", help: "the account at the relay; its password is the file's secret `mail_password`" }
+      ca: { type: text, default: "", help: "the certificate of the relay's CA, in PEM; by default those of the system" }
+      domain: { type: text, default: "", pattern: "[A-Za-z0-9.-]*", help: "mail for a user without `mail` goes to NAME@DOMAIN" }
   restrict_logins: { type: bool, default: false, help: whether users may log in to a compute node only while they have a job there }
+  login_limits:
+    type: mapping
+    default: ~
+    help: "what all log-ins of a user may use on the head or a login node, as in `{cpus: 4, memory: 8G}`; administrators have no limits"
+    keys:
+      cpus: { type: number, default: 0, min: 0, max: 10000, help: processors; 0 is any number }
+      memory: { type: text, default: "", pattern: "([1-9][0-9]{2,5}M|[1-9][0-9]{0,5}[GT])?", help: "memory, at least 100M" }
+  hide_gpus: { type: bool, default: false, help: "whether users can use the GPUs of compute nodes only in jobs, and not in log-ins" }
+  home_quota: { type: text, default: "", pattern: "([1-9][0-9]{0,5}[MGT])?", help: "how much each user may store on the disk of the homes, as in 200G" }
   shared:
     type: list
     default: []
@@ -177,6 +218,7 @@ vars:
           help: "`SERVER:/PATH` for NFS, or a path that all nodes have mounted, as of a volume; by default `slurm/storage` or the head serves it"
         mode: { type: text, default: "0755", pattern: "[0-7]{3,4}", help: "its permissions, if it has to be created" }
         options: { type: text, default: "", pattern: "[A-Za-z0-9_=,.:-]*", help: options for mounting it with NFS }
+        clean_after: { type: text, default: "", pattern: "([1-9][0-9]{0,3}(d|h|min))?", help: "files that are unused for this time are deleted, as in 30d" }
   shared_protocol: { type: text, default: auto, choices: [auto, nfs, sftp], help: "how the cluster serves `shared`; auto is NFS, or SFTP if the server cannot run that" }
   shared_home: { type: bool, default: false, help: "whether sandbox nodes or containers get one /home from their provider; `shared` works everywhere" }
   mpi: { type: bool, default: false, help: "whether Open MPI and compilers are installed, and `srun` uses PMIx" }
@@ -199,6 +241,11 @@ vars:
     pattern: "(/[A-Za-z0-9._-]+)*"
     help: "a path in a shared folder for the state of the jobs; `slurm/backup` needs one"
     irreversible: the state of the jobs moves to another folder
+  job_tmp:
+    type: text
+    default: ""
+    pattern: "(/[A-Za-z0-9_][A-Za-z0-9._-]*)*"
+    help: "a local folder of the compute nodes, as in /var/tmp; each job gets a `TMPDIR` in it that is deleted at its end"
   node_check: { type: text, default: "", help: "script: every 10 s on compute nodes, as root; a node is drained while it fails, with its last line as the reason" }
   # Scripts that run before and after jobs and steps. Slurm determines where and as which user they run.
   prolog_slurmctld: { type: text, default: "", help: "script: at a job's start, on the head, as `slurm`" }
@@ -217,6 +264,17 @@ let:
   # The node's name in Slurm.
   name: "{{ surveyed('name') or node.name }}"
   roles: "{{ group.recipes | select('startingwith', 'slurm/') | map('replace', 'slurm/', '') | list }}"
+  cluster_name: "{{ vars.existing_cluster or cluster }}"
+  release: "{{ vars.own_packages.release if vars.own_packages else system.slurm }}"
+  has_smd_names: "{{ vars.own_packages and vars.own_packages.names == 'slurm-smd' and not system.from_epel }}"
+  smd_packages:
+    common: [munge, slurm-smd-client, iproute2]
+    head: [slurm-smd-slurmctld, slurm-smd-slurmdbd, mariadb-server]
+    backup: [slurm-smd-slurmctld]
+    compute: [slurm-smd-slurmd]
+    pam: [slurm-smd-libpam-slurm-adopt]
+  packages: "{{ let.smd_packages if let.has_smd_names else system }}"
+  client_package: "{{ 'slurm' if system.from_epel else 'slurm-smd-client' if let.has_smd_names else 'slurm-client' }}"
   # All daemons have to agree on the account of the head's controller.
   slurm_user: "{{ surveyed('slurm_user') or system.user }}"
   starts_controller: "{{ 'head' in let.roles and (vars.production or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
@@ -232,6 +290,11 @@ let:
   protocol: "{{ vars.shared_protocol if vars.shared_protocol != 'auto' else surveyed('protocol') or ('nfs' if let.has_kernel else 'sftp') }}"
   is_server: "{{ 'storage' in let.roles or 'head' in let.roles and not role_nodes('storage') }}"
   serves_nfs: "{{ let.is_server and let.own_folders | length > 0 and let.protocol == 'nfs' }}"
+  # Plans list the ports before the survey has chosen the protocol.
+  if_nfs: "{{ ', if it can serve NFS' if vars.shared_protocol == 'auto' }}"
+  has_quotas: "{{ vars.home_quota != '' or vars.users | selectattr('quota') | rejectattr('quota', 'eq', 'none') | list | length > 0 }}"
+  limits_logins: "{{ vars.login_limits or vars.hide_gpus }}"
+  cleaned_folders: "{{ vars.shared | selectattr('clean_after') | list }}"
   check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
 
   further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
@@ -245,8 +308,14 @@ let:
     {% endfor %}
     {% endfor %}
   key_holder: { name: slurm-keys, system: true, shell: /usr/sbin/nologin, homedir: /var/lib/slurm-keys, expiredate: "1970-01-02" }
-  # As Debian's packages create it, for a node of another system.
+  # As Debian's packages create it, for a node of another system or with other packages.
   controller_account: { name: slurm, system: true, shell: /usr/sbin/nologin, uid: 64030 }
+
+  # It runs before the recipe's files replace the former settings. slurm-takeover does the rest.
+  save_former_settings: >-
+    test -e /etc/slurm/settings || grep -qs '^# Written by Muster' /etc/slurm/slurm.conf ||
+    { mkdir -p /var/backups && saved=$(mktemp -d /var/backups/slurm-takeover-XXXXXX) &&
+    { test ! -e /etc/slurm || cp -RLp /etc/slurm/. "$saved/etc"; } && sync -f "$saved" && ln -sfT "$saved" /var/lib/slurm-takeover; }
 
   # The nodes of slurm.conf and gres.conf, as JSON. Those that are created on demand have the size that the file gives them.
   compute_nodes: |
@@ -300,6 +369,7 @@ together:
   - homes
   - shared
   - shared_protocol
+  - job_tmp
   - prolog
   - epilog
   - task_prolog
@@ -314,7 +384,7 @@ secrets:
 data:
   membership: { kind: disposable, paths: [/etc/slurm/slurm.conf, /var/lib/slurm/slurmd/conf-cache, /var/spool/slurmd, /var/spool/slurm/d] }
   directory: { kind: disposable, paths: "/etc/sssd/{{ 'sssd.conf' if vars.ldap else 'unused' }}" }
-packages: "{{ system.common }}"
+packages: "{{ let.packages.common }}"
 starts: [munge]
 shared_folders:
   /home: { when: shared_home }
@@ -329,7 +399,7 @@ cloud_init:
     + ((surveyed('group_ids') or '[]') | from_json + (surveyed('primary_groups') or '[]') | from_json)
       | selectattr('name', 'in', vars.users | map(attribute='name') | list) | list
     + ([dict(let.key_holder, ssh_authorized_keys=let.held_keys.splitlines())] if let.held_keys else [])
-    + ([let.controller_account] if let.slurm_user == 'slurm' and system.user != 'slurm' else []) }}"
+    + ([let.controller_account] if let.slurm_user == 'slurm' and (system.user != 'slurm' or let.has_smd_names) else []) }}"
   bootcmd:
     "{{ [\"if dnf -q repolist --disabled | grep -q '^crb '; then dnf -y install dnf-plugins-core && dnf config-manager --set-enabled crb; fi\"]
     if system.from_epel else [] }}"
@@ -350,8 +420,11 @@ features:
       /usr/local/lib/slurm/host.sh: { source: built-in/host.sh }
       /usr/local/lib/slurm/read.sh: { source: lib/read.sh }
       /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
+      /usr/local/lib/slurm/limits.sh: { source: limits/limits.sh }
+      /usr/local/lib/slurm/check-limits.sh: { source: limits/check-limits.sh }
       /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/srun_epilog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/bin/slurm-efficiency: { source: bin/slurm-efficiency.sh, mode: "0755" }
       /usr/local/sbin/slurm-check-update: { source: bin/slurm-check-update.sh, mode: "0755" }
 
   mpi: { when: mpi, packages: "{{ system.mpi }}" }
@@ -397,8 +470,8 @@ features:
       + (system.nfs_server if let.serves_nfs else []) + (['openssh-server'] if let.is_server and provider == 'docker' else []) }}"
     without_login:
       - { port: 111, what: "{{ 'the list of RPC services' if let.has_kernel }}" }
-      - { port: 2049, what: "{{ 'the shared folders, for the addresses of the nodes' if let.serves_nfs }}" }
-      - { what: "{{ 'the exports and locks of NFS' if let.serves_nfs }}" }
+      - { port: 2049, what: "{{ 'the shared folders, for the addresses of the nodes' ~ let.if_nfs if let.serves_nfs }}" }
+      - { what: "{{ 'the exports and locks of NFS' ~ let.if_nfs if let.serves_nfs }}" }
     files:
       /usr/local/lib/slurm/share.sh: { source: built-in/nfs/share.sh }
       /usr/local/sbin/slurm-shares: { source: bin/slurm-shares.sh, mode: "0755" }
@@ -420,12 +493,23 @@ features:
       /etc/systemd/system/slurm-upkeep.service: { source: units/upkeep.service }
       /usr/local/sbin/slurm-node: { source: bin/slurm-node.sh, mode: "0755" }
       /usr/local/sbin/slurm-logins: { source: bin/slurm-logins.sh, mode: "0755" }
+      /usr/local/sbin/slurm-login-limits: { source: limits/slurm-login-limits.sh, mode: "0755" }
+      /usr/local/sbin/slurm-quotas: { source: limits/slurm-quotas.sh, mode: "0755" }
+      /usr/local/sbin/slurm-lost-jobs: { source: bin/slurm-lost-jobs.sh, mode: "0755" }
       /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
     reload:
       # The daemons need its result.
       - { name: slurm-upkeep, files: [/etc/slurm/settings, /usr/local/sbin/slurm-node], command: slurm-node configure }
     units:
       slurm-upkeep: { files: [/etc/slurm/settings, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins] }
+
+  login_limits:
+    when: limits_logins
+    packages: "{{ system.sessions }}"
+    files:
+      /etc/systemd/system/user-runtime-dir@.service.d/60-slurm.conf: { source: limits/user-runtime-dir.conf }
+    reload:
+      - { name: slurm-sessions, files: [/etc/systemd/system/user-runtime-dir@.service.d/60-slurm.conf], command: systemctl daemon-reload }
 
 roles:
   head:
@@ -462,7 +546,7 @@ roles:
         verify: slurm-state verify-accounting
     secrets:
       database_password: { bytes: 24, as: text, help: password of slurmdbd for MariaDB }
-    packages: "{{ system.head + (system.compilers if vars.mpi else []) }}"
+    packages: "{{ let.packages.head + (system.compilers if vars.mpi else []) }}"
     starts: [mariadb, slurmdbd, slurmctld]
     internal_ports: [6817, 6819]
     files:
@@ -480,6 +564,9 @@ roles:
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
       /usr/local/lib/slurm/check-head.sh: { source: lib/check-head.sh }
+      /usr/local/lib/slurm/mailprog: { source: mail/mailprog.sh, mode: "0755" }
+      /usr/local/lib/slurm/check-takeover.sh: { source: takeover/check-takeover.sh }
+      /usr/local/lib/slurm/takeover.sh: { source: takeover/takeover.sh }
       /usr/local/lib/slurm/dump: { source: built-in/galera/dump.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
@@ -492,7 +579,10 @@ roles:
       /usr/local/sbin/slurm-resume: { source: bin/slurm-resume.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
       /usr/local/sbin/slurm-state: { source: bin/slurm-state.sh, mode: "0755" }
+      /usr/local/sbin/slurm-takeover: { source: takeover/slurm-takeover.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
+    cloud_init:
+      bootcmd: "{{ [let.save_former_settings] if vars.existing_cluster else [] }}"
     reload:
       - name: units
         files:
@@ -501,7 +591,8 @@ roles:
         command: systemctl daemon-reload{{ " && systemctl enable mariadb slurmdbd slurmctld" if system.plain_units }}
       - name: database
         files: [/etc/slurm/accounting.sql]
-        command: systemctl start mariadb && mariadb < /etc/slurm/accounting.sql
+        command: slurm-takeover && systemctl start mariadb && mariadb < /etc/slurm/accounting.sql
+        timeout: 24h
       # A new release converts the database first.
       - { name: slurmdbd, files: [/etc/slurm/slurmdbd.conf], command: slurm-start slurmdbd, timeout: 24h }
       - name: accounts
@@ -512,6 +603,30 @@ roles:
       - name: slurmctld
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf]
         command: "{{ 'slurm-start slurmctld' if let.starts_controller else 'echo slurmctld starts with the first compute node' }}"
+    features:
+      quotas: &quotas
+        when: has_quotas
+        packages: "{{ ['quota'] if let.is_server else [] }}"
+        reload:
+          # The first time, it counts all files.
+          - { name: slurm-quotas, files: [/etc/slurm/settings], command: slurm-quotas apply, timeout: 6h, on_remove: skip }
+      cleaning: &cleaning
+        when: cleaned_folders
+        files:
+          /usr/local/sbin/slurm-clean: { source: limits/slurm-clean.sh, mode: "0755" }
+          /etc/systemd/system/slurm-clean.service: { source: limits/slurm-clean.service }
+          /etc/systemd/system/slurm-clean.timer: { source: limits/slurm-clean.timer }
+        units:
+          slurm-clean.timer:
+      mail: &mail
+        when: mail
+        packages: [python3, ca-certificates]
+        files:
+          /etc/slurm/mail.json: { template: mail/settings.json.j2, mode: "0600", needed_by_data: false }
+          /etc/systemd/system/slurm-mail.service: { source: mail/slurm-mail.service }
+          /usr/local/lib/slurm/send-mail.py: { source: mail/send.py }
+        units:
+          slurm-mail: { files: [/etc/slurm/mail.json, /usr/local/lib/slurm/send-mail.py] }
     health:
       command: slurm-check munge mariadb slurmdbd{{ " slurmctld" if let.starts_controller }}{{ let.check_folders }}
       timeout: 60s
@@ -520,7 +635,7 @@ roles:
     description: a second slurmctld, which takes over while the head is lost
     optional: true
     needs: [head]
-    packages: "{{ system.backup }}"
+    packages: "{{ let.packages.backup }}"
     starts: [slurmctld]
     internal_ports: [6817]
     files:
@@ -530,6 +645,7 @@ roles:
       /etc/slurm/prolog_slurmctld: { template: scripts/prolog_slurmctld.j2, mode: "0755", when: prolog_slurmctld }
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
+      /usr/local/lib/slurm/mailprog: { source: mail/mailprog.sh, mode: "0755" }
       /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-await-nodes: { source: bin/slurm-await-nodes.sh, mode: "0755" }
@@ -542,6 +658,7 @@ roles:
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf, /etc/systemd/system/slurmctld.service.d/muster.conf]
         # Stopped first, so that slurm-start leaves the head's partitions alone.
         command: systemctl daemon-reload && systemctl enable slurmctld && systemctl stop slurmctld && slurm-start slurmctld
+    features: { mail: *mail }
     health:
       command: slurm-check munge slurmctld{{ let.check_folders }}
       timeout: 60s
@@ -551,13 +668,14 @@ roles:
     optional: true
     data:
       folders: *served
+    features: { quotas: *quotas, cleaning: *cleaning }
     health:
       command: "{{ 'systemctl is-active slurm-shares' if let.folders else fail('`slurm/storage` has nothing to serve; list folders under `shared`') }}"
 
   compute:
     description: slurmd, which gets its configuration from the head
     needs: [head]
-    packages: "{{ system.compute + (system.pam if vars.restrict_logins else []) }}"
+    packages: "{{ let.packages.compute + (let.packages.pam if vars.restrict_logins else []) }}"
     starts: [slurmd]
     internal_ports: [6818]
     files:
@@ -568,12 +686,14 @@ roles:
       /etc/slurm/epilog: { template: scripts/epilog.j2, mode: "0755", when: epilog }
       /etc/slurm/task_prolog: { template: scripts/task_prolog.j2, mode: "0755", when: task_prolog }
       /etc/slurm/task_epilog: { template: scripts/task_epilog.j2, mode: "0755", when: task_epilog }
+      /etc/systemd/logind.conf.d/60-slurm.conf: { source: units/logind.conf }
       /etc/systemd/system/slurmd.service.d/muster.conf: { template: units/slurmd.conf.j2 }
       /usr/local/lib/slurm/prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/task_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/task_epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-health: { source: bin/slurm-health.sh, mode: "0755" }
+      /usr/local/sbin/slurm-job-tmp: { source: bin/slurm-job-tmp.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
       /usr/local/sbin/slurm-when-idle: { source: bin/slurm-when-idle.sh, mode: "0755" }
@@ -588,6 +708,10 @@ roles:
       - name: "{{ 'slurmd-unit' if 'head' in let.roles else 'units' }}"
         files: [/etc/systemd/system/slurmd.service.d/muster.conf]
         command: systemctl daemon-reload{{ " && systemctl enable slurmd" if system.plain_units }}
+      # A restart of logind would end graphical sessions.
+      - name: slurm-logind
+        files: [/etc/systemd/logind.conf.d/60-slurm.conf]
+        command: "! systemctl is-active --quiet systemd-logind || systemctl kill --signal=HUP systemd-logind"
       - { name: slurmd, files: [/etc/default/slurmd], command: slurm-start slurmd }
     hooks:
       drain: { on: head, command: "slurm-drain {{ let.name }}", timeout: 10m }
@@ -678,8 +802,9 @@ test:
         prolog: "#!/bin/sh\ntrue\n"
         task_prolog: "#!/bin/sh\necho export LAB=yes\n"
         extra_conf: DebugFlags=Gres
+        job_tmp: /var/tmp
         shared: [{ path: /scratch, mode: "1777" }]
-      verify: { on: head-1, command: "cd /scratch && srun -p short sh -c 'printenv LAB > seen' && grep yes seen" }
+      verify: { on: head-1, command: "cd /scratch && srun -p short sh -c 'echo $LAB $TMPDIR > seen' && grep 'yes /var/tmp/slurm-job' seen" }
       undone: { on: head-1, command: "cd /; srun sh -c '! printenv LAB && ! mountpoint /scratch'" }
     - { vars: { extra_conf: SchedulerType=sched/none }, refused: Slurm rejects }
   load: { on: login-1, command: "cd /tmp && runuser -u student -- sbatch --hold --mem=50 --wrap true && sleep 3" }

@@ -2,15 +2,16 @@
 # slurm-node configure: chooses the plugins that this node can run.
 # slurm-node prepare:   runs before each start of slurmd.
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
+# slurm-node stopped:   runs after that, and ends the limits of users if the recipe leaves.
 set -u
-node='' address='' roles='' elastic='' production='' resolves_names='' node_flags='' reason=''
+node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes='' mail='' slurm_user=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
-# shellcheck source=/dev/null
-. /usr/local/lib/slurm/read.sh
 started=/run/slurmd.started
+mail_spool=/var/lib/slurm/mail
 
 has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
+is_controller() { has_role head || has_role backup; }
 
 # write FILE LINE…
 write() {
@@ -34,17 +35,20 @@ obstacle() {
 
 configure() {
   [ -d /var/lib/slurm ] || install -d /var/lib/slurm
+  if is_controller && [ ! -d $mail_spool ]; then install -d -m 700 -o "$slurm_user" $mail_spool; fi
   if systemctl is-active --quiet slurmd; then touch $started; fi
   reason=$(obstacle)
+  # A cluster that was taken over continues its numbers.
+  numbers=$(sed 's/^/FirstJobId=/' /var/lib/slurm/first-job-id 2> /dev/null)
   if [ -z "$reason" ]; then
-    write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity
+    write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity ${numbers:+"$numbers"}
     write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v2 \
       ConstrainCores=yes ConstrainRAMSpace=yes ConstrainSwapSpace=yes ConstrainDevices=yes
     rm -f /run/muster/warnings/slurm-cgroups
     return
   fi
   write /etc/slurm/node.conf ProctrackType=proctrack/linuxproc TaskPlugin=task/none SlurmdParameters=config_overrides \
-    JobAcctGatherParams=OverMemoryKill,UsePss
+    JobAcctGatherParams=OverMemoryKill,UsePss ${numbers:+"$numbers"}
   write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v1
   if has_role compute && [ "$production" = yes ]; then
     mkdir -p /run/muster/warnings
@@ -56,27 +60,23 @@ configure() {
 
 prepare() {
   configure
-  is_first=yes
-  [ ! -e $started ] || is_first=no
-  touch $started
   # It creates the device files of NVIDIA's driver.
   if command -v nvidia-smi > /dev/null; then timeout 60 nvidia-smi -L; fi
   rm -f /run/slurmd.options
-  if [ "$elastic" = no ] || pidof -q slurmstepd; then return 0; fi
+  if pidof -q slurmstepd; then return 0; fi
   SLURMD_OPTIONS=
   # shellcheck source=/dev/null
   . /etc/default/slurmd
-  # Slurm waits for a boot after its request.
-  echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
   servers=${SLURMD_OPTIONS#--conf-server }
   export SLURM_CONF_SERVER="${servers%% *}"
-  timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || return 0
-  if [ $is_first = no ] || ! read_node "$node"; then return 0; fi
-  # Jobs from before this boot are lost. With power saving, Slurm would notice that only after ResumeTimeout.
-  case $node_flags in
-  *POWER*) ;;
-  ALLOCATED* | MIXED*) scontrol update nodename="$node" state=down reason="${reason:-its machine was lost}" || true ;;
-  esac
+  if [ ! -e $started ]; then
+    slurm-lost-jobs node || exit
+    touch $started
+  fi
+  [ "$elastic" = yes ] || return 0
+  # Slurm waits for a boot after its request.
+  echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
+  timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || true
 }
 
 # For the exporter of the recipe `monitoring`.
@@ -103,16 +103,49 @@ write_metrics() {
   fi
 }
 
+warn_of_dropped_mail() {
+  warning=/run/muster/warnings/slurm-mail
+  if [ "$mail" = no ] && [ -n "$(find $mail_spool/dropped -mtime -1 2> /dev/null)" ]; then
+    mkdir -p ${warning%/*}
+    write $warning "a job has asked for mail, which the cluster cannot send" "set \`mail\` under \`vars\`; otherwise this warning ends after a day"
+  else
+    rm -f $warning $mail_spool/dropped
+  fi
+}
+
+# For new homes and new administrators, and for settings that have left the file.
+watch_limits() {
+  while :; do
+    slurm-login-limits apply
+    slurm-quotas apply
+    sleep 60
+  done
+}
+
+stopped() {
+  # shellcheck source=/dev/null
+  . /usr/local/lib/slurm/host.sh
+  unit_is_ending slurm-upkeep.service && [ "$(systemctl is-system-running)" != stopping ] || return 0
+  slurm-login-limits remove
+  slurm-quotas remove
+}
+
 upkeep() {
   configure
+  watch_limits &
   if [ "$resolves_names" = yes ]; then slurm-names watch & fi
   while sleep 10; do
     if has_role compute; then
       slurm-when-idle continue
       slurm-health
+      # Large folders must not delay the checks.
+      if [ -d /var/lib/slurm-job-tmp ]; then flock -n /run/slurm-job-tmp.lock slurm-job-tmp sweep & fi
     fi
-    if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
-    if [ "$production" = yes ] && { has_role head || has_role backup; }; then write_metrics; fi
+    # Slurm often takes the jobs of a login node for those of the head.
+    if has_role head && [ "$has_login_nodes" = no ] && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
+    if has_role head && [ ! -e /var/lib/slurm-takeover ] && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
+    if [ "$production" = yes ] && is_controller; then write_metrics; fi
+    if is_controller; then warn_of_dropped_mail; fi
   done
 }
 
@@ -120,5 +153,6 @@ case ${1:-} in
 configure) configure ;;
 prepare) prepare ;;
 upkeep) upkeep ;;
-*) echo "usage: slurm-node configure|prepare|upkeep" >&2; exit 2 ;;
+stopped) stopped ;;
+*) echo "usage: slurm-node configure|prepare|upkeep|stopped" >&2; exit 2 ;;
 esac

@@ -1,7 +1,12 @@
 //! The Slurm example on hosts with systemd, which are added and removed while jobs run.
 
+mod campus;
+mod cleaning;
 mod edits;
+mod mail;
+mod safety;
 mod site;
+mod takeover;
 mod workflows;
 
 use std::time::Instant;
