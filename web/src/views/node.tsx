@@ -40,7 +40,9 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
         title={name}
         above={{ "#/clusters": "Clusters", [`#/clusters/${cluster}`]: cluster }}
         badge={<span role="status">{node && <Badge state={stateOf(node)} tone={nodeTone(node)} />}</span>}
-        detail={node && [`Group ${node.group}`, ...node.addresses].join(" · ")}
+        detail={
+          node && [`Group ${node.group}`, ...(node.host ? [`Host ${node.host}`] : []), ...node.addresses].join(" · ")
+        }
       >
         {node && <NodeActions cluster={cluster} node={node} />}
       </Heading>

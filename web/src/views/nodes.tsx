@@ -59,9 +59,14 @@ export function loadText(measure: Measure, load: Api["Load"]): string {
   return (measure === "cpu" ? load.cpus_busy : load.disk_used_ratio) === null ? "…" : percent(ratio(measure, load));
 }
 
+/** Its address, after its host if that has another name. */
+function place({ name, host, addresses: [address] }: Node): string {
+  return [host !== name && host !== address && host, address].filter(Boolean).join(" · ");
+}
+
 function isShown(node: Node): boolean {
   const { find, show } = route().query;
-  const text = `${node.name} ${node.group} ${stateOf(node)} ${node.addresses} ${why(node)}`;
+  const text = `${node.name} ${node.host ?? ""} ${node.group} ${stateOf(node)} ${node.addresses} ${why(node)}`;
   return (show !== "problems" || needsAttention(node)) && matches(text, find);
 }
 
@@ -220,7 +225,7 @@ const LargeTile = ({ href, node, load }: TileProps) => (
     <span class="row spread">
       <strong>{node.name}</strong> <Badge state={stateOf(node)} tone={nodeTone(node)} />
     </span>
-    <small>{node.addresses[0]}</small>
+    <small>{place(node)}</small>
     {!needsAttention(node) && why(node) && <small class="clamped">{why(node)}</small>}
     {load && (
       <small class="meters">
@@ -309,7 +314,7 @@ const NodeTable = ({ tiles }: { tiles: TileProps[] }) => (
         <td>
           <Badge state={stateOf(node)} tone={nodeTone(node)} />
         </td>
-        <td>{node.addresses[0]}</td>
+        <td>{place(node)}</td>
         <td>{load && loadText("cpu", load)}</td>
         <td>{load && loadText("memory", load)}</td>
         <td>{load && loadText("disk", load)}</td>

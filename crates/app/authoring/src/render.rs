@@ -9,6 +9,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::secrets;
+use muster_cluster::hosts::names::HostNames;
 use muster_engine::compile::{Compiled, Member, Members, RenderFault, Rendered};
 use muster_pki::Secrets;
 use muster_store::NodeRecord;
@@ -31,8 +32,12 @@ pub async fn render(request: &RenderRequest, context: &Context) -> Result<Vec<(N
     let mut compiled = context.compile_to_read(request.file.as_deref(), &request.reading)?;
     give_secrets(request.show_secrets, &mut compiled, context)?;
     context.set_commands(&mut compiled, None)?;
+    let record = if context.has_state() { context.store()?.cluster(&compiled.spec.name.value).await? } else { None };
+    compiled.keep_hosts(&record.map(|record| record.reading.hosts).unwrap_or_default());
     let (order, members) = members(request, &compiled, context).await?;
-    let names: Vec<NodeName> = match &request.node {
+    let hosts = HostNames::of(&[&compiled.reading]);
+    let wanted = request.node.as_ref().map(|name| hosts.node(name.as_str(), order.iter(), &*context.reporter));
+    let names: Vec<NodeName> = match &wanted.and_then(|node| node.parse::<NodeName>().ok()) {
         Some(node) if members.0.contains_key(node) => vec![node.clone()],
         Some(node) => {
             let names: Vec<&str> = members.0.keys().map(NodeName::as_str).collect();

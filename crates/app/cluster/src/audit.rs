@@ -56,11 +56,13 @@ pub struct Action {
 }
 
 impl Action {
-    /// Whether it may have targeted this node. Which nodes `@web` contained at that time is no longer known.
-    pub fn may_concern(&self, node: &NodeName) -> bool {
+    /// Whether it may have targeted this node. Which nodes `@web` contained at that time is no longer known. `aliases`: the
+    /// names of its host and of its group.
+    pub fn may_concern(&self, node: &NodeName, aliases: &[String]) -> bool {
         let Some(nodes) = &self.nodes else { return self.cluster.is_some() };
         let set = split_cluster(nodes).ok().and_then(|(_, set)| NodeSet::parse(set).ok());
-        set.as_ref().and_then(NodeSet::names).is_none_or(|names| names.contains(&node.as_str()))
+        let is_meant = |name: &&str| *name == node.as_str() || aliases.iter().any(|alias| alias == name);
+        set.as_ref().and_then(NodeSet::names).is_none_or(|names| names.iter().any(is_meant))
     }
 
     /// Removes the command line, which may contain secrets: `exec web-1`.
@@ -292,7 +294,7 @@ mod tests {
             ("web-10", false),
             ("web-[1-3]!web-1", false),
         ] {
-            assert_eq!(action(nodes).may_concern(&node), concerns, "{nodes}");
+            assert_eq!(action(nodes).may_concern(&node, &[]), concerns, "{nodes}");
         }
     }
 

@@ -18,6 +18,7 @@ use muster_types::{Candidate, NodeName, NodeSet, Phase, Timestamp, fold_names};
 
 use crate::agents::Agents;
 use crate::context::Context;
+use crate::hosts::names::HostNames;
 use crate::open::Opened;
 use crate::select::wrong;
 
@@ -33,6 +34,7 @@ pub struct GossipClient {
     pub opened: Opened,
     agents: Vec<AgentClient>,
     records: Vec<NodeRecord>,
+    hosts: HostNames,
     /// Nodes that have joined.
     ready: Vec<NodeName>,
 }
@@ -46,15 +48,36 @@ impl GossipClient {
         let client = |name: &NodeName, address: std::net::IpAddr| {
             links.clients().node(AgentEndpoint { node: name.clone(), address: (address, AGENT_PORT).into() })
         };
-        let chosen = records.iter().filter(|record| via.is_none_or(|via| *via == record.name));
+        let hosts = HostNames::read(&opened, None).await?;
+        let only =
+            via.map(|via| hosts.node(via.as_str(), records.iter().map(|record| &record.name), &*opened.reporter));
+        let chosen = records.iter().filter(|record| only.as_ref().is_none_or(|only| only == record.name.as_str()));
         let agents = chosen.filter_map(|record| Some(client(&record.name, *record.addresses.first()?))).collect();
         let ready = records.iter().filter(|record| record.phase == Phase::Ready).map(|record| record.name.clone());
         let ready = ready.collect();
-        let peers = Self { opened, agents, records, ready };
+        let peers = Self { opened, agents, records, hosts, ready };
         match via {
             Some(via) if peers.agents.is_empty() => Err(peers.unknown(via)),
             _ => Ok(peers),
         }
+    }
+
+    /// The node of this name, or else the one on this host.
+    pub fn node_called(&self, name: &NodeName) -> NodeName {
+        let nodes = self.records.iter().map(|record| &record.name);
+        self.hosts.node(name.as_str(), nodes, &*self.opened.reporter).parse().unwrap_or_else(|_| name.clone())
+    }
+
+    /// Selects members by name, host, group, `status=failed` or tags.
+    pub fn select<'m>(&self, set: &NodeSet, members: &[&'m MemberReply]) -> Result<Vec<&'m MemberReply>, Failure> {
+        let candidates: Vec<Candidate<'_>> = members.iter().map(|member| candidate(member)).collect();
+        let names = self.hosts.select(set, &candidates, true, &*self.opened.reporter).map_err(|unknown| {
+            let there = fold_names(members.iter().map(|member| member.name.as_str()));
+            Failure::usage(unknown, format!("members: {there}"))
+        })?;
+        let by_name: BTreeMap<&str, &MemberReply> =
+            members.iter().map(|member| (member.name.as_str(), *member)).collect();
+        Ok(names.into_iter().filter_map(|name| by_name.get(name).copied()).collect())
     }
 
     pub fn agent(&self, node: &NodeName) -> Result<&AgentClient, Failure> {
@@ -182,11 +205,11 @@ pub struct Targets {
 
 impl Targets {
     /// Selects among the members that are alive.
-    pub fn choose(expression: &str, members: &MembersReply) -> Result<Self, Failure> {
+    pub fn choose(peers: &GossipClient, expression: &str, members: &MembersReply) -> Result<Self, Failure> {
         let set = NodeSet::parse(expression).map_err(wrong)?;
         let alive = members.members.iter().filter(|member| is_there(member.status));
         let alive: Vec<&MemberReply> = alive.collect();
-        let nodes: Vec<String> = select(&set, &alive)?.into_iter().map(|member| member.name.clone()).collect();
+        let nodes: Vec<String> = peers.select(&set, &alive)?.into_iter().map(|member| member.name.clone()).collect();
         // `*` also includes members that come back or join later.
         let text = if set == NodeSet::all() { "*".to_owned() } else { fold_names(nodes.iter().map(String::as_str)) };
         Ok(Self { text, nodes })
@@ -195,17 +218,6 @@ impl Targets {
 
 pub fn is_there(status: MemberStatus) -> bool {
     matches!(status, MemberStatus::Alive | MemberStatus::Suspect)
-}
-
-/// Selects members by name, `@group`, `status=failed` or tags.
-pub fn select<'m>(set: &NodeSet, members: &[&'m MemberReply]) -> Result<Vec<&'m MemberReply>, Failure> {
-    let candidates: Vec<Candidate<'_>> = members.iter().map(|member| candidate(member)).collect();
-    let names = set.select_from(&candidates).map_err(|unknown| {
-        let there = fold_names(members.iter().map(|member| member.name.as_str()));
-        Failure::usage(unknown, format!("members: {there}"))
-    })?;
-    let by_name: BTreeMap<&str, &MemberReply> = members.iter().map(|member| (member.name.as_str(), *member)).collect();
-    Ok(names.into_iter().filter_map(|name| by_name.get(name).copied()).collect())
 }
 
 fn candidate(member: &MemberReply) -> Candidate<'_> {

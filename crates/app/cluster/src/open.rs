@@ -9,6 +9,7 @@ use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
+use muster_app::report::Reporter;
 use muster_doc::Tree;
 use muster_engine::certificates::NodeCertificates;
 use muster_engine::compile::Compiled;
@@ -56,6 +57,8 @@ pub struct Opened {
     pub(crate) redactor: Redactor,
     /// The nodes that runs leave out because they are away.
     pub away: BTreeSet<NodeName>,
+    /// For warnings about the names in node sets.
+    pub(crate) reporter: Arc<dyn Reporter>,
 }
 
 impl Context {
@@ -111,6 +114,7 @@ impl Context {
             generation,
             redactor,
             away: BTreeSet::new(),
+            reporter: Arc::clone(&self.reporter),
         };
         Box::pin(away::load(&mut opened, None)).await?;
         Ok(opened)
@@ -171,10 +175,14 @@ impl Context {
             generation,
             redactor,
             away: BTreeSet::new(),
+            reporter: Arc::clone(&self.reporter),
         };
         Box::pin(away::load(&mut opened, None)).await?;
         Box::pin(away::notice_returns(&opened)).await?;
         Box::pin(crate::hosts::recognition::renumber(compiled, &opened, &[])).await?;
+        if let Some(conflict) = compiled.name_conflict() {
+            return Err(Failure::new(conflict.message, conflict.hint, ExitStatus::BAD_FILE));
+        }
         Box::pin(away::load(&mut opened, Some(compiled))).await?;
         Ok(opened)
     }

@@ -9,6 +9,7 @@ use muster_store::NodeRecord;
 use muster_types::{Candidate, ClusterName, GroupName, NodeName, NodeSet, NodeSetError, split_cluster};
 
 use crate::context::Context;
+use crate::hosts::names::HostNames;
 use crate::open::Opened;
 
 /// Returns the cluster and the nodes that an expression selects.
@@ -19,15 +20,29 @@ pub async fn select(expression: &str, context: &Context) -> Result<(Opened, Vec<
     Ok((opened, chosen))
 }
 
+/// How a group is written in a node set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Groups {
+    /// As `web` or `@web`.
+    AnyForm,
+    /// Only as `@web`, where a forgotten number would destroy the whole group.
+    Marked,
+}
+
 /// Returns the nodes of a cluster that an expression selects; at least one.
 pub async fn choose(expression: &str, opened: &Opened) -> Result<Vec<NodeRecord>, Failure> {
+    choose_records(expression, Groups::AnyForm, opened).await
+}
+
+/// The same, with a rule for groups.
+pub async fn choose_records(expression: &str, groups: Groups, opened: &Opened) -> Result<Vec<NodeRecord>, Failure> {
     let records = opened.nodes().await?;
-    let names = choose_among(expression, &opened.name, &records, &[])?;
+    let names = Known { opened, records: &records, new: &[], file: None }.choose(expression, groups).await?;
     let by_name: HashMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
     Ok(names.iter().filter_map(|name| by_name.get(name).map(|record| (*record).clone())).collect())
 }
 
-/// The same, including the hosts of the file that are not nodes yet.
+/// The nodes that `--allow-destroy` names, including the hosts of the file that are not nodes yet.
 pub(crate) async fn choose_with_hosts(
     expression: &str,
     opened: &Opened,
@@ -36,45 +51,66 @@ pub(crate) async fn choose_with_hosts(
     let records = opened.store.nodes(&opened.name).await?;
     let hosts = compiled.hosts().into_iter().filter_map(|host| Some((host.node?, host.group)));
     let new: Vec<_> = hosts.filter(|(node, _)| records.iter().all(|record| record.name != *node)).collect();
-    choose_among(expression, &opened.name, &records, &new)
+    Known { opened, records: &records, new: &new, file: Some(compiled) }.choose(expression, Groups::Marked).await
 }
 
-/// The names of the selected nodes, among those of the cluster and these others.
-pub fn choose_with_others(
+/// The names of the selected nodes, among those of the cluster and these others, which may be in a file.
+pub async fn choose_with_others(
     expression: &str,
-    cluster: &ClusterName,
-    records: &[NodeRecord],
-    others: &BTreeSet<NodeName>,
+    groups: Groups,
+    opened: &Opened,
+    (others, file): (&BTreeSet<NodeName>, Option<&Compiled>),
 ) -> Result<Vec<NodeName>, Failure> {
+    let records = opened.nodes().await?;
     let known: BTreeSet<&NodeName> = records.iter().map(|record| &record.name).collect();
-    let others = others.iter().filter(|node| !known.contains(node)).map(|node| (node.clone(), node.group()));
-    choose_among(expression, cluster, records, &others.collect::<Vec<_>>())
+    let group_of = |node: &NodeName| {
+        file.and_then(|file| file.spec.group_of(node)).map_or_else(|| node.group(), |group| group.name.clone())
+    };
+    let new: Vec<_> =
+        others.iter().filter(|node| !known.contains(node)).map(|node| (node.clone(), group_of(node))).collect();
+    Known { opened, records: &records, new: &new, file }.choose(expression, groups).await
 }
 
-fn choose_among(
-    expression: &str,
-    cluster: &ClusterName,
-    records: &[NodeRecord],
-    new: &[(NodeName, GroupName)],
-) -> Result<Vec<NodeName>, Failure> {
-    let set = NodeSet::parse(expression).map_err(wrong)?;
-    let addresses: Vec<Vec<String>> =
-        records.iter().map(|record| record.addresses.iter().map(IpAddr::to_string).collect()).collect();
-    let mut candidates: Vec<_> =
-        records.iter().zip(&addresses).map(|(record, addresses)| candidate(record, addresses)).collect();
-    candidates.extend(new.iter().map(|(node, group)| Candidate {
-        name: node.as_str(),
-        group: group.as_str(),
-        attributes: [].into(),
-    }));
-    let names = set.select_from(&candidates).map_err(|unknown| {
-        let there = muster_types::fold_names(candidates.iter().map(|candidate| candidate.name));
-        Failure::usage(unknown, format!("nodes of cluster {cluster}: {there}"))
-    })?;
-    if names.is_empty() {
-        return Err(Failure::usage("no node selected", format!("`muster status {cluster}` lists them")));
+/// The nodes among which an expression selects.
+struct Known<'a> {
+    opened: &'a Opened,
+    records: &'a [NodeRecord],
+    /// Nodes without a record.
+    new: &'a [(NodeName, GroupName)],
+    /// The file that lists their hosts.
+    file: Option<&'a Compiled>,
+}
+
+impl Known<'_> {
+    async fn choose(&self, expression: &str, groups: Groups) -> Result<Vec<NodeName>, Failure> {
+        let Self { opened, records, new, file } = *self;
+        let set = NodeSet::parse(expression).map_err(wrong)?;
+        let hosts = HostNames::read(opened, file.map(|file| &file.reading)).await?;
+        let addresses: Vec<Vec<String>> =
+            records.iter().map(|record| record.addresses.iter().map(IpAddr::to_string).collect()).collect();
+        let mut candidates: Vec<_> =
+            records.iter().zip(&addresses).map(|(record, addresses)| candidate(record, addresses)).collect();
+        candidates.extend(new.iter().map(|(node, group)| Candidate {
+            name: node.as_str(),
+            group: group.as_str(),
+            attributes: [].into(),
+        }));
+
+        let cluster = &opened.name;
+        let selected = hosts.select(&set, &candidates, groups == Groups::AnyForm, &*opened.reporter);
+        let names = selected.map_err(|unknown| {
+            if let Some(group) = unknown.names.iter().find(|name| candidates.iter().any(|node| node.group == *name)) {
+                let hint = format!("this can destroy data, so write `@{group}` if you mean all of its nodes");
+                return Failure::usage(format!("`{group}` is a group, not a node"), hint);
+            }
+            let there = muster_types::fold_names(candidates.iter().map(|candidate| candidate.name));
+            Failure::usage(unknown, format!("nodes of cluster {cluster}: {there}"))
+        })?;
+        if names.is_empty() {
+            return Err(Failure::usage("no node selected", format!("`muster status {cluster}` lists them")));
+        }
+        Ok(names.into_iter().filter_map(|name| NodeName::new(name).ok()).collect())
     }
-    Ok(names.into_iter().filter_map(|name| NodeName::new(name).ok()).collect())
 }
 
 /// The attributes that expressions can filter by.
@@ -109,5 +145,6 @@ pub async fn excluded_by(
     let desired = compiled.desired(&BTreeMap::new(), &BTreeMap::new()).into_iter();
     let new: Vec<_> =
         desired.filter(|node| all.insert(node.name.clone())).map(|node| (node.name, node.group)).collect();
-    Ok(&all - &choose_among(&expression, &opened.name, &records, &new)?.into_iter().collect())
+    let known = Known { opened, records: &records, new: &new, file: Some(compiled) };
+    Ok(&all - &known.choose(&expression, Groups::AnyForm).await?.into_iter().collect())
 }

@@ -83,7 +83,8 @@ pub(crate) async fn show(
 
 async fn details(context: &Context, path: &NodePath) -> Result<Option<NodeDetails>, Failure> {
     let opened = context.open(Some(&path.name)).await?;
-    let Some(node) = opened.nodes().await?.into_iter().find(|node| node.name.as_str() == path.node) else {
+    let name = opened.node_called(&path.node).await?;
+    let Some(node) = opened.nodes().await?.into_iter().find(|node| node.name.as_str() == name) else {
         return Ok(None);
     };
     let created_at = opened.store.cluster(&opened.name).await?.map(|cluster| cluster.created_at);

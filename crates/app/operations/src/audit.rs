@@ -7,6 +7,7 @@ use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::audit::{self, Action};
 use muster_cluster::context::Context;
+use muster_cluster::hosts::names::HostNames;
 use muster_types::{ClusterName, NodeName, RunId, SignedDuration, Timestamp};
 
 /// Maximum number of events to search; the store keeps as many for each cluster.
@@ -50,10 +51,14 @@ pub async fn read(request: &AuditRequest, context: &Context) -> Result<AuditLog,
             None
         }
     };
+    let subject = match (&request.node, &cluster) {
+        (Some(node), Some(cluster)) => Some(Subject::find(node, cluster, context).await?),
+        (node, _) => node.clone().map(|node| Subject { node, aliases: Vec::new() }),
+    };
     actions.retain(|action| {
         in_time(action.at)
             && (action.cluster.is_none() || action.cluster == cluster)
-            && request.node.as_ref().is_none_or(|node| action.may_concern(node))
+            && subject.as_ref().is_none_or(|subject| action.may_concern(&subject.node, &subject.aliases))
     });
     if !request.with_arguments {
         actions.iter_mut().for_each(Action::hide_arguments);
@@ -71,9 +76,31 @@ pub async fn read(request: &AuditRequest, context: &Context) -> Result<AuditLog,
     let shown = |event: &Event| {
         in_time(event.at)
             && is_of_audit(&event.body)
-            && request.node.as_ref().is_none_or(|node| concerns(&event.body, node))
+            && subject.as_ref().is_none_or(|subject| concerns(&event.body, &subject.node))
     };
     Ok(AuditLog { cluster, entries: events.into_iter().filter(shown).collect(), plans, actions })
+}
+
+/// The node whose entries are asked for.
+struct Subject {
+    node: NodeName,
+    /// The names of its host and of its group, by which commands may have selected it.
+    aliases: Vec<String>,
+}
+
+impl Subject {
+    async fn find(name: &NodeName, cluster: &ClusterName, context: &Context) -> Result<Self, Failure> {
+        let store = context.store()?;
+        let reading = store.cluster(cluster).await?.map(|record| record.reading).unwrap_or_default();
+        let (hosts, records) = (HostNames::of(&[&reading]), store.nodes(cluster).await?);
+        let node = hosts.node(name.as_str(), records.iter().map(|record| &record.name), &*context.reporter);
+        let node: NodeName = node.parse().unwrap_or_else(|_| name.clone());
+
+        let group =
+            records.iter().find(|record| record.name == node).map_or_else(|| node.group(), |it| it.group.clone());
+        let aliases = hosts.of_node(&node).map(str::to_owned).chain([group.to_string()]).collect();
+        Ok(Self { node, aliases })
+    }
 }
 
 /// Decisions, provider calls and results; `muster logs` shows the progress of nodes.

@@ -28,8 +28,8 @@ pub use node_data::{
     DataClaim, DataIdentity, DataKind, DataStage, FormerUser, NodeData, PlaceIdentity, VolumeIdentity,
 };
 pub use nodeset::{
-    Candidate, NODE_SET_NAMES_MAX, NodeSet, NodeSetError, Unknown, fold, fold_names, matches_wildcards, quoted,
-    split_cluster,
+    Aliases, Candidate, NODE_SET_NAMES_MAX, NodeSet, NodeSetError, Unknown, fold, fold_names, matches_wildcards,
+    quoted, split_cluster,
 };
 pub use phase::Phase;
 pub use printable::{Lines, OneLine, is_obeyed_by_terminals};

@@ -86,6 +86,7 @@ pub fn to_cluster(
         on: None,
         lifetime: Lifetime::default(),
         confirm_undo: false,
+        names_after_hosts: false,
     });
     (spec.map(|spec| Cluster { spec, origins }), out)
 }

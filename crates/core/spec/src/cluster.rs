@@ -48,6 +48,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
     };
     let defaults = edition::read(&mut map, out);
     let confirm_undo = map.optional("confirm_undo", out).unwrap_or(defaults.confirm_undo);
+    let names_after_hosts = node_names::read(&mut map, out);
     let providers = values::providers(&mut map, context, out);
     let vars = values::vars(&mut map, out);
     let healing = healing::read(&mut map, out);
@@ -88,6 +89,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         on,
         lifetime,
         confirm_undo,
+        names_after_hosts,
     })
 }
 

@@ -131,6 +131,8 @@ fn without_settings(span: Span) -> HostSpec {
         span,
         address: String::new(),
         node: None,
+        label: None,
+        inventory_name: None,
         user: None,
         port: None,
         key: None,

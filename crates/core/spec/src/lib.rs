@@ -30,6 +30,7 @@ pub use model::{
     RecipeRef, ScaleBy, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
 };
 pub use needs::{check_needs, find_cycles};
+pub use node_names::short_host_name;
 pub use node_settings::KEYS as NODE_SETTINGS;
 pub use rollout::RolloutSpec;
 pub use schema::{SchemaContext, port_schema, provider_definition, schema};

@@ -36,6 +36,8 @@ pub struct ClusterSpec {
     pub lifetime: Lifetime,
     /// Whether a plan that undoes somebody else's newer version needs confirmation.
     pub confirm_undo: bool,
+    /// `node_names: hosts`: new nodes are named after their hosts.
+    pub names_after_hosts: bool,
 }
 
 /// When a forgotten cluster is removed automatically.
@@ -93,7 +95,7 @@ pub struct GroupSpec {
     pub span: Span,
     /// Replaces the group's name in the names of its nodes.
     pub node_prefix: Option<GroupName>,
-    /// The numbers of its names that hosts of any group have taken with `node`.
+    /// The numbers of its names that hosts of any group have taken, with `node` or as their own names.
     pub reserved_numbers: BTreeSet<u32>,
     /// In the order in which they are applied.
     pub recipes: Vec<Spanned<RecipeRef>>,
@@ -243,6 +245,10 @@ pub struct HostSpec {
     pub address: String,
     /// The name of its node, if the file gives one.
     pub node: Option<NodeName>,
+    /// The name of its node, if that is named after the host; see `ClusterSpec::name_after_hosts`.
+    pub label: Option<NodeName>,
+    /// Its name in an inventory of Ansible.
+    pub inventory_name: Option<String>,
     pub user: Option<String>,
     pub port: Option<u16>,
     /// The file with the private key for the log-in.
@@ -267,6 +273,11 @@ impl HostSpec {
             return mac.clone();
         }
         self.port.map_or_else(|| self.address.clone(), |port| format!("{}:{port}", self.address))
+    }
+
+    /// What people call it: its name in the inventory, or else its address.
+    pub fn name(&self) -> &str {
+        self.inventory_name.as_deref().unwrap_or(&self.address)
     }
 
     /// The IP address; `None` for a host name.

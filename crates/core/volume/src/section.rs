@@ -196,7 +196,9 @@ fn place_one(written: Written, groups: &[GroupSpec], out: &mut Vec<Diagnostic>) 
         });
         return None;
     };
-    let is_label = |host: &muster_spec::HostSpec| host.mac.is_some() && host.node.as_ref() == Some(&found);
+    let is_label = |host: &muster_spec::HostSpec| {
+        host.node.as_ref().filter(|_| host.mac.is_some()).or(host.label.as_ref()) == Some(&found)
+    };
     if node.is_none() && groups.iter().flat_map(GroupSpec::hosts).any(is_label) {
         let message = format!("the node of the volume `{}` depends on the order of the hosts", name.value);
         out.push(mistake(message, format!("name it, as in `node: {found}`"), name.span));

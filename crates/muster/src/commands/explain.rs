@@ -127,6 +127,9 @@ fn show(found: &Explanation, context: &CommandContext) {
     let printer = &context.printer;
     let phase = printer.data_tone(if found.drained { "drained" } else { found.phase.as_str() }, tone(found.phase));
     printer.line(&format!("{}: {phase} for {}", found.node, age(found.since)));
+    if let Some(host) = found.host.as_ref().filter(|host| *host != found.node.as_str()) {
+        printer.line(&format!("host: {}", one_line(host)));
+    }
     let waiting_for = if found.waiting_for.is_empty() { "nothing" } else { &found.waiting_for };
     printer.line(&format!("waiting for: {}", one_line(waiting_for)));
     printer.line("evidence:");

@@ -32,15 +32,16 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let peers = GossipClient::open(None, context).await?;
+    let node = args.node.as_ref().map(|node| peers.node_called(node));
     if args.metrics {
-        let text = match &args.node {
+        let text = match &node {
             Some(node) => peers.ask_one(node, async |agent| agent.metrics().await).await?,
             None => peers.ask(|agent| async move { agent.metrics().await }).await?,
         };
         context.printer.line(text.trim_end());
         return Ok(ExitStatus::DONE);
     }
-    let info = match &args.node {
+    let info = match &node {
         Some(node) => peers.ask_one(node, async |agent| agent.info().await).await?,
         None => peers.ask(|agent| async move { agent.info().await }).await?,
     };

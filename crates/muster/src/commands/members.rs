@@ -6,7 +6,7 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
-use muster_cluster::gossip::{GossipClient, select};
+use muster_cluster::gossip::GossipClient;
 use muster_cluster::select::wrong;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
@@ -61,7 +61,7 @@ async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failur
     let peers = GossipClient::open(args.entry.via.as_ref(), context).await?;
     let mut reply = peers.members().await?;
     if let Some(set) = set {
-        let chosen = select(&set, &reply.members.iter().collect::<Vec<_>>())?;
+        let chosen = peers.select(&set, &reply.members.iter().collect::<Vec<_>>())?;
         reply.members = chosen.into_iter().cloned().collect();
     }
     reply.members.sort_by(|a, b| natural_order(&a.name, &b.name));

@@ -57,8 +57,9 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let peers = GossipClient::open(None, context).await?;
-    let from = &args.from;
-    let times = round_trips::estimate(&peers, from, args.to.as_ref()).await?;
+    let from = &peers.node_called(&args.from);
+    let to = args.to.as_ref().map(|to| peers.node_called(to));
+    let times = round_trips::estimate(&peers, from, to.as_ref()).await?;
     if !context.printer.is_text() {
         let rtt = times.iter().map(|(to, rtt_ms)| RoundTrip { to, rtt_ms: *rtt_ms }).collect();
         context.printer.json(&RoundTripList { version: VERSION, from, rtt })?;

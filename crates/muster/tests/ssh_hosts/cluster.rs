@@ -2,7 +2,7 @@
 
 use muster_testkit::{Running, Sandbox, SshHosts, wait_for};
 
-use crate::lab::PATIENCE;
+use crate::lab::{Lab, PATIENCE, assert_says};
 
 fn file(hosts: &SshHosts, listed: &str) -> String {
     format!(
@@ -76,4 +76,56 @@ fn hosts_behind_a_jump_host_become_nodes() {
     assert_eq!(hosts.run("b2", "ls /var/lib | grep muster; pgrep -a muster; true"), "");
     let connections = || hosts.run("gate", "pgrep -u plain; true");
     wait_for("the end of the connection to the jump host", PATIENCE, || connections().is_empty().then_some(()));
+}
+
+#[test]
+fn commands_take_the_names_of_hosts_and_groups() {
+    let lab = Lab::new(3);
+    let config = fs_err::read_to_string(lab.hosts.config()).unwrap();
+    fs_err::write(lab.hosts.config(), format!("Host web-1\n  HostName 10.91.0.12\n{config}")).unwrap();
+    lab.sandbox.write("hosts.ini", "core.example.org ansible_host=a1\n");
+    lab.describe("hosts: [a3, { inventory: hosts.ini }, web-1]");
+    lab.muster("up --yes").success();
+
+    for (name, host) in [("a3", "a3"), ("core", "a1"), ("core.example.org", "a1"), ("web!a3!web-3", "a1")] {
+        assert_eq!(lab.muster(&format!("exec {name} -- hostname")).success().stdout.trim_end(), host, "{name}");
+    }
+    let hidden = lab.muster("exec web-1 -- hostname").success();
+    assert_eq!(hidden.stdout, "a3\n");
+    assert_says(&hidden, &["warning: `web-1` means the node of that name", "for that host, write `web-3`"]);
+    assert_says(&lab.muster("status").success(), &["HOST", "core.example.org"]);
+    assert_eq!(lab.muster("explain web-1 --json").success().json()["host"], "a3");
+    assert_says(&lab.muster("explain core").success(), &["web-2: ready", "host: core.example.org"]);
+    assert_says(&lab.muster("gossip info a3").success(), &["web-1 (muster"]);
+    assert_eq!(lab.muster("gossip members core --json").success().json()["members"][0]["name"], "web-2");
+    assert_says(&lab.muster("audit --node web-1").success(), &["exec a3"]);
+    lab.muster("logs core.example.org").success();
+    lab.muster("plan --limit a3").success();
+    for line in ["node rm web --yes", "node replace web --yes", "up --yes --allow-destroy web", "up --replace web"] {
+        assert_says(&lab.muster(line).exits(64), &["`web` is a group", "`@web`"]);
+    }
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn only_new_nodes_are_named_after_their_hosts() {
+    let lab = Lab::new(3);
+    let apply = |top: &str, hosts: &str| {
+        lab.describe_with(top, "", &format!("hosts: [{hosts}], files: {{ /etc/node: '{{{{ node.name }}}}' }}"));
+        lab.muster("up --yes").success();
+        ["a1", "a2", "a3"].map(|host| lab.hosts.run(host, "cat /etc/node 2>/dev/null || printf -")).join(" ")
+    };
+    assert_eq!(apply("", "a1"), "web-1 - -");
+    assert_eq!(apply("node_names: hosts", "a2, a1"), "web-1 a2 -");
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("status").success();
+
+    // A new cluster would have a node `a1`, but this one has none.
+    let backup = "node_names: hosts\nsecrets: { vault: { command: echo secret } }\nbackup: { to: 'node://a1/srv/b', password: vault }";
+    lab.describe_with(backup, "", "hosts: [a2, a1]");
+    assert_says(&lab.muster("plan").exits(65), &["the file puts the backups on a1", "give a1 `node: web-1`"]);
+
+    assert_eq!(apply("", "10.91.0.12, a1, a3"), "web-1 a2 web-2");
+    assert_eq!(apply("node_names: hosts", "a1, a3"), "web-1 - web-2");
+    lab.muster("down --yes").success();
 }

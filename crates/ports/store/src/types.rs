@@ -126,6 +126,17 @@ pub struct Reading {
     /// The existing machine of each node in groups with `hosts`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<NodeName, String>,
+    /// The names that these machines have in inventories, where they differ from their addresses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_names: BTreeMap<NodeName, String>,
+}
+
+impl Reading {
+    /// What people call the existing machine of a node. Machines that boot from the network have no such name.
+    pub fn host_of(&self, node: &NodeName) -> Option<&str> {
+        let host = self.host_names.get(node).or_else(|| self.hosts.get(node))?;
+        host.parse::<muster_types::Mac>().is_err().then_some(host.as_str())
+    }
 }
 
 /// What decides on the provider of each group when the file is read again.

@@ -66,7 +66,7 @@ impl Bundle {
         let (_, text) = compiled.sources.iter().next().unwrap_or_default();
         files.insert(main.clone(), Content(text.into()));
 
-        let mut reading = Reading { hosts: BTreeMap::new(), ..compiled.reading.clone() };
+        let mut reading = Reading { hosts: BTreeMap::new(), host_names: BTreeMap::new(), ..compiled.reading.clone() };
         if let Some(definitions) = &mut reading.definitions {
             *definitions = std::path::absolute(&*definitions)?.display().to_string();
         }
@@ -146,7 +146,8 @@ impl Bundle {
 
         // The store keeps the original paths, which users know.
         compiled.path.clone_from(&record.file);
-        compiled.reading = Reading { hosts: former.reading.hosts, ..self.reading.clone() };
+        let host_names = std::mem::take(&mut compiled.reading.host_names);
+        compiled.reading = Reading { hosts: former.reading.hosts, host_names, ..self.reading.clone() };
         Ok(compiled)
     }
 }

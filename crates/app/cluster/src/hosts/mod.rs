@@ -4,6 +4,7 @@ pub mod away;
 pub mod examination;
 pub mod excused;
 pub mod invited;
+pub mod names;
 pub(crate) mod recognition;
 
 use std::collections::{BTreeMap, BTreeSet};

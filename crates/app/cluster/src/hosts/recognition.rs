@@ -11,6 +11,7 @@ use muster_engine::compile::{Compiled, ListedHost};
 use muster_engine::{AgentLinks as _, LinkError};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_provider::{MachineBatch, Recognised};
+use muster_spec::short_host_name;
 use muster_types::{NodeName, ResourceKind, fold_names};
 
 use crate::context::Context;
@@ -52,7 +53,8 @@ pub(crate) async fn renumber(
             let stays = found.iter().any(|(other, found)| {
                 before.get(node) == Some(&other.place) && matches!(found, Recognised::Spare | Recognised::Unknown(_))
             });
-            if !stays && compiled.spec.group_of(node).is_some_and(|group| group.name == host.group) {
+            let is_named_after_it = !node.is_numbered() || short_host_name(&host.name).as_ref() == Some(node);
+            if !stays && compiled.spec.group_of(node).map_or(is_named_after_it, |group| group.name == host.group) {
                 // A node that has lost its entry keeps its number until it is removed.
                 places.values_mut().filter(|place| **place == host.place).for_each(String::clear);
                 places.insert(node.clone(), host.place.clone());

@@ -35,6 +35,7 @@ pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened
         folder: context.paths.cluster(name),
         generation: store.generation(name).await?,
         away: std::collections::BTreeSet::new(),
+        reporter: Arc::clone(&context.reporter),
         store,
         providers,
         authority,

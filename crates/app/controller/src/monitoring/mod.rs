@@ -111,8 +111,12 @@ async fn cluster_history(
     Path(name): Path<String>,
     Query(query): Query<HistoryQuery>,
 ) -> Result<Json<History>, Problem> {
-    let folder = monitor.folder(&known(&name, &monitor.context).await?);
-    read(monitor::file(&folder, query.node.as_ref()), SERIES.map(|series| series.name), &query).await
+    let cluster = known(&name, &monitor.context).await?;
+    let node = match &query.node {
+        Some(name) => Some(monitor.node_called(&cluster, name).await.map_err(|failure| problem(&failure))?),
+        None => None,
+    };
+    read(monitor::file(&monitor.folder(&cluster), node.as_ref()), SERIES.map(|series| series.name), &query).await
 }
 
 async fn task_history(

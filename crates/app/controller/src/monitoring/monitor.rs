@@ -9,6 +9,7 @@ use std::{fmt, io};
 use muster_api::{HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::hosts::names::HostNames;
 use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -184,6 +185,15 @@ impl Monitor {
             return Ok("warning: a cluster cannot be observed, or has another owner\n".to_owned());
         }
         Ok("ok\n".to_owned())
+    }
+
+    /// The node of this name, or else the one on this host.
+    pub(super) async fn node_called(&self, cluster: &ClusterName, name: &NodeName) -> Result<NodeName, Failure> {
+        let reading = self.state.store.cluster(cluster).await?.map(|record| record.reading).unwrap_or_default();
+        let records = self.state.store.nodes(cluster).await?;
+        let nodes = records.iter().map(|record| &record.name);
+        let node = HostNames::of(&[&reading]).node(name.as_str(), nodes, &*self.context.reporter);
+        Ok(node.parse().unwrap_or_else(|_| name.clone()))
     }
 
     /// The history is in the cluster's folder, and so is removed with the cluster.

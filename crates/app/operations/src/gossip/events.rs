@@ -5,7 +5,7 @@ use muster_cluster::gossip::{GossipClient, Targets, What};
 
 /// Returns the members that the node set has selected.
 pub async fn send(peers: &GossipClient, what: What, nodes: &str) -> Result<Targets, Failure> {
-    let targets = Targets::choose(nodes, &peers.members().await?)?;
+    let targets = Targets::choose(peers, nodes, &peers.members().await?)?;
     let request = peers.sign(what, &targets).await?;
     // If several agents forward the event, nodes accept it once.
     peers

@@ -31,7 +31,7 @@ pub async fn query(
     payload: Vec<u8>,
     timeout: Duration,
 ) -> Result<Vec<QueryReport>, Failure> {
-    let targets = Targets::choose(nodes, &peers.members().await?)?;
+    let targets = Targets::choose(peers, nodes, &peers.members().await?)?;
     let what = What { kind: "query", name: name.to_owned(), payload, lasts: timeout };
     let mut request = peers.sign(what, &targets).await?;
     request.timeout_ms = u64::try_from(timeout.as_millis()).ok();

@@ -16,7 +16,7 @@ pub async fn change(
 ) -> Result<Vec<(String, BTreeMap<String, String>)>, Failure> {
     let peers = GossipClient::open(None, context).await?;
     let members = peers.members().await?;
-    let chosen = Targets::choose(nodes, &members)?.nodes;
+    let chosen = Targets::choose(&peers, nodes, &members)?.nodes;
 
     let mut rows = Vec::new();
     for member in members.members.into_iter().filter(|member| chosen.contains(&member.name)) {

@@ -29,10 +29,12 @@ pub enum Explained {
 pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Failure> {
     let (cluster, subject) = split_cluster(subject).map_err(wrong)?;
     let opened = context.open(cluster.as_ref().map(ClusterName::as_str)).await?;
-    let Ok(name) = subject.strip_prefix("node/").unwrap_or(subject).parse::<NodeName>() else {
+    let name = opened.node_called(subject.strip_prefix("node/").unwrap_or(subject)).await?;
+    let Ok(name) = name.parse::<NodeName>() else {
         return resources(&opened, subject, context).await;
     };
     let record = opened.store.cluster(&opened.name).await?;
+    let host = record.as_ref().and_then(|record| record.reading.host_of(&name)).map(str::to_owned);
     let file = match record {
         Some(record) => saved_files::look(&record, context).await,
         None => None,
@@ -51,7 +53,7 @@ pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Fail
         found.cause = away.cause;
         found.remedy = away.remedy;
     }
-    Ok(Explained::Node(found))
+    Ok(Explained::Node(Explanation { host, ..found }))
 }
 
 async fn resources(opened: &Opened, subject: &str, context: &Context) -> Result<Explained, Failure> {

@@ -8,7 +8,7 @@ use muster_backup::parse_time;
 use muster_cluster::context::Context;
 use muster_cluster::file::ClusterFile;
 use muster_cluster::open::Opened;
-use muster_cluster::select::choose_with_others;
+use muster_cluster::select::{Groups, choose_with_others};
 use muster_engine::compile::{Compiled, DesiredNode};
 use muster_pki::Secrets;
 use muster_plan::{BackupPolicy, Policy};
@@ -63,7 +63,7 @@ impl RestoreOptions {
                 .map(parse_time)
                 .transpose()
                 .map_err(|message| Failure::usage(message, "see `muster data backups ls`"))?;
-            let chosen = choose_with_others(expression, &opened.name, &records, &names)?;
+            let chosen = choose_with_others(expression, Groups::Marked, opened, (&names, Some(file))).await?;
             let chosen: Vec<&DesiredNode> = desired.iter().filter(|node| chosen.contains(&node.name)).collect();
             let with_data: Vec<_> = chosen.iter().filter(|node| node.backed_up().next().is_some()).collect();
             if with_data.is_empty() {

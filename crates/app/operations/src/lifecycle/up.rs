@@ -12,7 +12,7 @@ use muster_cluster::hosts;
 use muster_cluster::open::Opened;
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
 use muster_cluster::run::plan_file::PlanFile;
-use muster_cluster::select::{choose, excluded_by};
+use muster_cluster::select::{Groups, choose_records, excluded_by};
 use muster_engine::Extent;
 use muster_engine::compile::Compiled;
 use muster_plan::{Batch, Policy};
@@ -124,7 +124,7 @@ impl Source<'_> {
             Policy { excluded: Some(excluded_by(self.limit, opened, compiled).await?), ..Policy::default() };
         policy.backups = self.backups.policy(&policy, opened, compiled).await?;
         let Some(expression) = self.replace else { return Ok(policy) };
-        let chosen = choose(expression, opened).await?;
+        let chosen = choose_records(expression, Groups::Marked, opened).await?;
         if let Some(node) = chosen.iter().find(|node| policy.excludes(&node.name)) {
             return Err(Failure::usage(
                 format!("`--limit` excludes {}, so it cannot be replaced", node.name),

@@ -14,7 +14,7 @@ use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::Opened;
-use muster_cluster::select::{choose_with_others, wrong};
+use muster_cluster::select::{Groups, choose_with_others, wrong};
 use muster_engine::Redactor;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, Timestamp, split_cluster};
@@ -75,7 +75,7 @@ pub async fn search(search: &Search, show: &mut dyn FnMut(Found) -> bool, contex
     let (agents, records) = (Arc::new(Agents::new(&opened)?), opened.nodes().await?);
     let copies = Copies::find(&opened, &agents, search.timeout, context).await?;
     let stored = copies.as_ref().map(|copies| copies.nodes.clone()).unwrap_or_default();
-    let names = choose_with_others(expression, &opened.name, &records, &stored);
+    let names = choose_with_others(expression, Groups::AnyForm, &opened, (&stored, None)).await;
     // Without the server, a removed node is unknown.
     let problem = copies.as_ref().and_then(|copies| copies.problem.clone());
     let names = names.inspect_err(|_| problem.iter().for_each(|problem| context.reporter.warning(&problem.reason)))?;

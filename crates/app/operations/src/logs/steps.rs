@@ -22,8 +22,9 @@ pub struct Request<'a> {
     pub follow: bool,
 }
 
-pub async fn find_node(opened: &Opened, node: &NodeName) -> Result<NodeRecord, Failure> {
-    opened.nodes().await?.into_iter().find(|record| record.name == *node).ok_or_else(|| {
+pub async fn find_node(opened: &Opened, node: &str) -> Result<NodeRecord, Failure> {
+    let name = opened.node_called(node).await?;
+    opened.nodes().await?.into_iter().find(|record| record.name.as_str() == name).ok_or_else(|| {
         let hint = format!("`muster status {}` lists its nodes", opened.name);
         Failure::usage(format!("cluster {} has no node `{node}`", opened.name), hint)
     })

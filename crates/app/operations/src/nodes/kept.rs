@@ -10,7 +10,7 @@ use muster_cluster::context::Context;
 use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::DirectGoal;
-use muster_cluster::select::choose;
+use muster_cluster::select::{Groups, choose_records};
 use muster_engine::holds_data;
 use muster_types::{KeptItem, NodeName, fold};
 use schemars::JsonSchema;
@@ -50,7 +50,7 @@ pub struct KeptChange<'a> {
 pub async fn change(request: KeptChange<'_>, opened: &Opened, context: &Context) -> Result<Option<KeptList>, Failure> {
     let KeptChange { nodes, action, names, allow_destroy } = request;
     let allowed = match allow_destroy {
-        Some(expression) => choose(expression, opened).await?,
+        Some(expression) => choose_records(expression, Groups::Marked, opened).await?,
         None => Vec::new(),
     };
     let options = EngineOptions::allowing_destroy(allowed.into_iter().map(|record| record.name));

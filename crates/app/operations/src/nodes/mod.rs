@@ -20,7 +20,7 @@ use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
 use muster_cluster::run::node_operations::{OperationRequest, operate};
 use muster_cluster::run::scale::{RemovalOrder, Wanted};
-use muster_cluster::select::{choose, wrong};
+use muster_cluster::select::{Groups, choose_records, wrong};
 use muster_engine::{Drain, Extent, NodeOperation};
 use muster_plan::{Batch, Policy};
 use muster_store::NodeRecord;
@@ -47,6 +47,16 @@ pub enum NodeChange {
 impl Selection<'_> {
     /// Opens the cluster with the file that was last applied if only nodes change, and else with the current one.
     pub async fn open(self, extent: Extent, context: &Context) -> Result<(ClusterFile, Vec<NodeRecord>), Failure> {
+        self.open_with(Groups::AnyForm, extent, context).await
+    }
+
+    /// The same, with a rule for groups.
+    pub async fn open_with(
+        self,
+        groups: Groups,
+        extent: Extent,
+        context: &Context,
+    ) -> Result<(ClusterFile, Vec<NodeRecord>), Failure> {
         let (cluster, expression) = split_cluster(self.nodes).map_err(wrong)?;
         // Reports a syntax error before anything else is read.
         NodeSet::parse(expression).map_err(wrong)?;
@@ -56,7 +66,7 @@ impl Selection<'_> {
             Extent::Nodes => file::open_applied(context, name, self.file).await?,
             Extent::Edits | Extent::Everything => file::open(context, name, self.file).await?,
         };
-        let nodes = choose(expression, &cluster.opened).await?;
+        let nodes = choose_records(expression, groups, &cluster.opened).await?;
         Ok((cluster, nodes))
     }
 
@@ -84,7 +94,8 @@ impl Selection<'_> {
         context: &Context,
     ) -> Result<Option<RunEnd>, Failure> {
         let extent = if change == NodeChange::Start && self.file.is_none() { Extent::Nodes } else { Extent::Edits };
-        let (mut cluster, nodes) = self.open(extent, context).await?;
+        let groups = if change == NodeChange::Start { Groups::AnyForm } else { Groups::Marked };
+        let (mut cluster, nodes) = self.open_with(groups, extent, context).await?;
         let names: BTreeSet<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
 
         let again = format!("muster node {} {}", change.verb(), self.nodes);

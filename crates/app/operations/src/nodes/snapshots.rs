@@ -12,6 +12,7 @@ use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::apply::ApplyOptions;
 use muster_cluster::run::{DirectGoal, Permit};
+use muster_cluster::select::Groups;
 use muster_engine::{Extent, holds_data};
 use muster_provider::{Snapshot, SnapshotAction, Snapshots};
 use muster_stdx::chain;
@@ -60,7 +61,7 @@ pub async fn restore(
     options: ApplyOptions,
     context: &Context,
 ) -> Result<Option<RunEnd>, Failure> {
-    let (cluster, nodes) = selection.open(Extent::Nodes, context).await?;
+    let (cluster, nodes) = selection.open_with(Groups::Marked, Extent::Nodes, context).await?;
     let allow_destroy = &options.named_losses(&cluster).await?;
     let request = SnapshotRequest {
         action: SnapshotAction::Restore,

@@ -4,7 +4,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file;
 use muster_cluster::run::services::ServiceClient;
-use muster_cluster::select::{choose, wrong};
+use muster_cluster::select::{Groups, choose_records, wrong};
 use muster_failover::Definition;
 use muster_types::NodeSet;
 
@@ -40,7 +40,8 @@ pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceL
         ServiceChange::Remove { name } => Box::pin(client.remove(&name)).await?,
         ServiceChange::Maintenance { name, is_on } => Box::pin(client.set_maintenance(&name, is_on)).await?,
         ServiceChange::ConfirmOff { nodes } => {
-            let off = choose(&nodes, &opened).await?.into_iter().map(|node| node.name).collect();
+            let off =
+                choose_records(&nodes, Groups::Marked, &opened).await?.into_iter().map(|node| node.name).collect();
             Box::pin(client.confirm_off(&off)).await?;
             report_off(&nodes, context);
         }

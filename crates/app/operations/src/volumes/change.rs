@@ -60,7 +60,9 @@ struct Clients<'a> {
 pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option<VolumeList>, Failure> {
     let (change, name, verb) = (&request.change, request.name.as_str(), request.change.verb());
     let file::ClusterFile { compiled, mut opened } = file::open(context, None, None).await?;
-    let options = EngineOptions::allowing_destroy(change.allow_destroy());
+    let named = node_called(request.node.as_deref(), &opened).await?;
+    let allowed = node_called(change.allow_destroy(), &opened).await?.and_then(|node| node.parse::<NodeName>().ok());
+    let options = EngineOptions::allowing_destroy(allowed.clone());
     let engine = opened.engine(&format!("volume {verb}"), options)?.engine;
     if !request.dry_run {
         lease::take(&engine, &opened.name, context).await?;
@@ -73,8 +75,8 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
     let progress = StepReporter { context, lease: Some((&engine, &opened.name)) };
     let nodes = super::nodes(&opened, &progress).await?;
     let defined = compiled.volumes().find(|volume| volume.name == name);
-    let defined = defined.filter(|volume| request.node.as_ref().is_none_or(|node| node == volume.node.as_str()));
-    let (record, node) = find(&nodes, request, defined).await?;
+    let defined = defined.filter(|volume| named.as_ref().is_none_or(|node| node == volume.node.as_str()));
+    let (record, node) = find(&nodes, name, named.as_deref(), defined).await?;
     let failure = |error: VolumeError| failure(name, &record.name, &error);
     let paths = [change.devices(), defined.map(|volume| volume.disks.clone()).unwrap_or_default()].concat();
     let report = match (change, &early_permit) {
@@ -83,7 +85,7 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
     };
     let mut report = report.map_err(failure)?;
     let steps = plan(request, node, &report, defined, volumes_of(record).get(name)).await.map_err(failure)?;
-    if change.allow_destroy().as_ref() != Some(&record.name) {
+    if allowed.as_ref() != Some(&record.name) {
         check_blank(&report, name, &steps, &record.name).map_err(|refusal| failure(refusal.into()))?;
     }
     let shown: Vec<String> = steps.iter().map(Step::to_string).collect();
@@ -203,10 +205,10 @@ impl Change {
         }
     }
 
-    fn allow_destroy(&self) -> Option<NodeName> {
+    fn allow_destroy(&self) -> Option<&str> {
         match self {
             Self::Create { allow_destroy, .. } | Self::Attach { allow_destroy, .. } | Self::Rm { allow_destroy } => {
-                allow_destroy.as_ref()?.parse().ok()
+                allow_destroy.as_deref()
             }
             Self::Mount { .. } | Self::Grow { .. } | Self::Shrink { .. } => None,
         }
@@ -227,11 +229,11 @@ impl Change {
 /// The node that was named, or that of the cluster file, or the only one with this volume.
 async fn find<'n, 'a>(
     nodes: &'n [Node<'a>],
-    request: &ChangeRequest,
+    name: &str,
+    named: Option<&str>,
     defined: Option<&Definition>,
 ) -> Result<&'n Node<'a>, Failure> {
-    let name = &request.name;
-    if let Some(named) = request.node.as_deref().or(defined.map(|volume| volume.node.as_str())) {
+    if let Some(named) = named.or(defined.map(|volume| volume.node.as_str())) {
         let missing =
             || Failure::usage(format!("there is no node `{named}` with a machine"), "`muster status` lists the nodes");
         return nodes.iter().find(|(record, _)| record.name.as_str() == named).ok_or_else(missing);
@@ -255,6 +257,11 @@ async fn find<'n, 'a>(
         _ => (format!("{} nodes have a volume `{name}`", found.len()), "choose one with `--node`"),
     };
     Err(Failure::new(message, hint, ExitStatus::FAILED))
+}
+
+async fn node_called(name: Option<&str>, opened: &muster_cluster::open::Opened) -> Result<Option<String>, Failure> {
+    let Some(name) = name else { return Ok(None) };
+    Ok(Some(opened.node_called(name).await?))
 }
 
 fn refusal(message: &str, hint: &str) -> VolumeError {

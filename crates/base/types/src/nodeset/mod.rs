@@ -2,6 +2,7 @@
 //! `place="a, b"`, `~regex`, `web-*`, combined from left to right with `,` (union), `!` (difference), `&` (intersection)
 //! and `^` (symmetric difference).
 
+mod aliases;
 mod expand;
 mod fold;
 mod glob;
@@ -11,6 +12,7 @@ mod quote;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter;
 
+pub use aliases::Aliases;
 pub use fold::{fold, fold_names};
 pub use glob::matches_wildcards;
 pub use parse::split_cluster;

@@ -331,6 +331,10 @@ fn file(context: &SchemaContext<'_>) -> Entries {
             "enum": [crate::edition::LATEST, crate::edition::LATEST.to_string(), null],
         }).example(crate::edition::LATEST)),
         ("confirm_undo", flag("Ask before a plan undoes somebody else's newer version; on with `edition`").example(true)),
+        ("node_names", json!({
+            "description": "With `hosts`, new nodes of groups with `hosts` are named after their hosts; existing nodes keep their names",
+            "enum": ["groups", "hosts", null],
+        }).defaults_to("groups").example("hosts")),
         ("expires", text("Remove the cluster this long after the last `muster up`").example("8h")),
         ("idle", text("Remove the cluster after it was unused for this long").example("1h")),
         ("healing", healing()),

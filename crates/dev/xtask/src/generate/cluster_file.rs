@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 26] = [
+const PAGES: [(&str, &str); 27] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
@@ -45,6 +45,7 @@ const PAGES: [(&str, &str); 26] = [
     ("backup", "../guides/data-backups.md"),
     ("include", "../guides/cluster-files.md#what-several-clusters-share"),
     ("keep", "../concepts/recipes.md#keep"),
+    ("node_names", "hosts.md#names"),
     ("mounts", "../guides/local.md"),
     ("notify", "../guides/notifications.md"),
     ("on", "../guides/members.md#programs-that-events-start"),

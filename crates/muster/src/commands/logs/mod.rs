@@ -61,8 +61,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     if args.journal {
         return Box::pin(journal::run(node.clone(), args, context)).await;
     }
-    let node =
-        &node.parse::<NodeName>().map_err(|error| Failure::usage(error, "name one node; `--journal` takes several"))?;
+    // The name of a host may have dots.
+    for part in node.split('.') {
+        NodeName::new(part).map_err(|error| Failure::usage(error, "name one node; `--journal` takes several"))?;
+    }
     let opened = context.open(None).await?;
     if args.console {
         return show_console(&args, node, &opened, context).await;
@@ -96,7 +98,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 
 async fn show_console(
     args: &Args,
-    node: &NodeName,
+    node: &str,
     opened: &Opened,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {

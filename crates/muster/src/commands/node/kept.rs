@@ -4,6 +4,7 @@ use muster_api::KeptAction;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::select::Groups;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_engine::Extent;
@@ -73,7 +74,7 @@ async fn change(
     allow_destroy: Option<&str>,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = named.chosen.selection().open(Extent::Nodes, context).await?;
+    let (cluster, nodes) = named.chosen.selection().open_with(Groups::Marked, Extent::Nodes, context).await?;
     let nodes = nodes.into_iter().map(|record| record.name).collect();
     let request = KeptChange { nodes: &nodes, action, names: &named.items, allow_destroy };
     let Some(list) = kept::change(request, &cluster.opened, context).await? else {

@@ -7,6 +7,7 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
+use muster_cluster::select::Groups;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_operations::nodes::snapshots::{self, NodeSnapshots, SnapshotRequest};
@@ -109,7 +110,8 @@ async fn change(
     name: &str,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = chosen.selection().open(muster_engine::Extent::Nodes, context).await?;
+    let groups = if matches!(action, SnapshotAction::Create) { Groups::AnyForm } else { Groups::Marked };
+    let (cluster, nodes) = chosen.selection().open_with(groups, muster_engine::Extent::Nodes, context).await?;
     let request =
         SnapshotRequest { action, name, nodes: &nodes, expression: &chosen.nodes, allow_destroy: &BTreeSet::new() };
     let Some((nodes, status)) = snapshots::change(request, &cluster.opened, context).await? else {

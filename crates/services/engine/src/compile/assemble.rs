@@ -16,7 +16,7 @@ use super::context::LastView;
 use super::desired::{ports, volumes};
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
-use super::hosts::{listed_machines, sandbox_copy};
+use super::hosts::{listed_machines, name_new_hosts, sandbox_copy};
 use super::load::{Loader, files_of, with_inventories};
 use super::render::backups::StretchedPasswords;
 use super::{Compiled, Options, Rejected, Retained, Source, functions, layers, secrets};
@@ -79,6 +79,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         return Err(rejected(sources, diagnostics));
     };
     diagnostics.extend(sandbox_copy::check_name(&spec, options));
+    name_new_hosts(&mut spec, &inventories.hosts);
     override_spec(&mut spec, options.name, retained);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     diagnostics.extend(Notify::check(&spec));
@@ -209,7 +210,7 @@ fn check_placement(group: &GroupSpec, choice: &Placement, options: &Options<'_>,
 pub(super) fn reading(options: &Options<'_>) -> Reading {
     let (image, name, profiles) = (options.image.map(str::to_owned), options.name.cloned(), options.profiles.to_vec());
     let provider = options.provider.map_or(ProviderChoice::File, |name| ProviderChoice::Given(name.to_owned()));
-    Reading { definitions: None, image, name, profiles, provider, hosts: BTreeMap::new() }
+    Reading { definitions: None, image, name, profiles, provider, ..Reading::default() }
 }
 
 pub(super) fn with_options(choice: Placement, options: &Options<'_>) -> Placement {

@@ -15,7 +15,7 @@ use muster_doc::Spanned;
 use muster_doc::template::{Enumerator, Object, Value, error_with_hint, to_value};
 use muster_recipe::{System, Systems};
 use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
-use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
+use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName, natural_order};
 use parking_lot::Mutex;
 
 use super::from_recipe::label::label;
@@ -428,6 +428,9 @@ impl ClusterView {
             let name = &spec.name;
             let mut nodes = of_group.remove(name).unwrap_or_default();
             let prefix = spec.prefix().clone();
+            if spec.has_host_names() {
+                nodes.sort_by(|one, other| natural_order(one.name.as_str(), other.name.as_str()));
+            }
             // A host that moves into the group does not become its first node.
             nodes.sort_by_cached_key(|node| (node.name.group() != prefix, node.name.index()));
             for node in &nodes {

@@ -45,7 +45,7 @@ pub use catalog::{Listed, find_recipe, recipes};
 pub use context::{ClusterView, NodeValue};
 pub use desired::machine_hash::MachineParts;
 pub use front_end::{ClusterBuilder, NodeRenderer, NodeRequest};
-pub use hosts::ListedHost;
+pub use hosts::{ListedHost, NameConflict};
 pub use ids::{cluster_id, node_id};
 pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, within};
 pub use merge::merge as merge_cloud_configs;

@@ -33,6 +33,9 @@ pub struct Explanation {
     pub version: u32,
     pub cluster: ClusterName,
     pub node: NodeName,
+    /// The existing host that it is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     pub phase: Phase,
     /// In the phase `draining`: its work has moved away completely.
     pub drained: bool,
@@ -146,6 +149,7 @@ impl Engine {
             version: EXPLANATION_VERSION,
             cluster: cluster.clone(),
             node: node.clone(),
+            host: None,
             phase: seen.phase,
             drained: seen.drained,
             since: seen.since,

@@ -1,0 +1,132 @@
+//! Finds the nodes that people mean by the names of their hosts.
+
+use std::collections::BTreeMap;
+
+use muster_app::error::Failure;
+use muster_app::report::Reporter;
+use muster_spec::short_host_name;
+use muster_store::Reading;
+use muster_types::{Aliases, Candidate, NodeName, NodeSet, Unknown};
+
+use crate::open::Opened;
+
+/// The names of the existing hosts of a cluster.
+#[derive(Debug, Default)]
+pub struct HostNames {
+    /// The nodes on each host: two while one replaces the other. A name that several hosts have is left out.
+    nodes: BTreeMap<String, Vec<String>>,
+}
+
+impl HostNames {
+    /// Each host has its address, its name in an inventory, and the first parts of both.
+    pub fn of(readings: &[&Reading]) -> Self {
+        let mut found: BTreeMap<String, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
+        for reading in readings {
+            for (node, place) in &reading.hosts {
+                let address = place.split_once(':').filter(|(_, port)| !port.contains(':')).map(|(address, _)| address);
+                let names = [Some(address.unwrap_or(place)), reading.host_names.get(node).map(String::as_str)];
+                let whole = names.into_iter().flatten().map(str::to_owned);
+                let short = names.into_iter().flatten().filter_map(short_host_name).map(String::from);
+                for name in whole.chain(short) {
+                    let nodes = found.entry(name).or_default().entry(place).or_default();
+                    if !nodes.iter().any(|known| known == node.as_str()) {
+                        nodes.push(node.to_string());
+                    }
+                }
+            }
+        }
+        found.retain(|_, places| places.len() == 1);
+        Self {
+            nodes: found.into_iter().map(|(name, places)| (name, places.into_values().flatten().collect())).collect(),
+        }
+    }
+
+    /// Those of the last run, and of a file that may list further hosts.
+    pub async fn read(opened: &Opened, file: Option<&Reading>) -> Result<Self, Failure> {
+        let record = opened.store.cluster(&opened.name).await?;
+        let readings: Vec<&Reading> = record.iter().map(|record| &record.reading).chain(file).collect();
+        Ok(Self::of(&readings))
+    }
+
+    /// The nodes that a set selects, in natural order.
+    pub fn select<'a>(
+        &self,
+        set: &NodeSet,
+        candidates: &[Candidate<'a>],
+        accepts_groups: bool,
+        reporter: &dyn Reporter,
+    ) -> Result<Vec<&'a str>, Unknown> {
+        for name in set.written_names().filter(|name| self.nodes.contains_key(*name)) {
+            if candidates.iter().any(|node| node.name == name) {
+                self.warn_if_hidden(name, reporter);
+            }
+        }
+        let aliases = Aliases { hosts: &self.nodes, accepts_groups };
+        set.select_from(candidates).or_else(|_| set.without_aliases(candidates, aliases).select_from(candidates))
+    }
+
+    /// The node of this name, or else the one on this host. An unknown name is returned as it is.
+    pub fn node<'a>(
+        &self,
+        name: &str,
+        mut nodes: impl Iterator<Item = &'a NodeName>,
+        reporter: &dyn Reporter,
+    ) -> String {
+        if nodes.any(|node| node.as_str() == name) {
+            self.warn_if_hidden(name, reporter);
+            return name.to_owned();
+        }
+        self.nodes.get(name).and_then(|nodes| nodes.first()).map_or(name, String::as_str).to_owned()
+    }
+
+    /// All names of the host of a node.
+    pub fn of_node<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a str> {
+        let hosts = self.nodes.iter().filter(|(_, nodes)| nodes.iter().any(|other| other == node.as_str()));
+        hosts.map(|(name, _)| name.as_str())
+    }
+
+    fn warn_if_hidden(&self, node: &str, reporter: &dyn Reporter) {
+        let others = self.nodes.get(node).filter(|nodes| nodes.iter().all(|other| other != node));
+        if let Some(other) = others.and_then(|nodes| nodes.first()) {
+            reporter.problem(
+                &format!("`{node}` means the node of that name, which is not on the host {node}"),
+                &format!("for that host, write `{other}`"),
+            );
+        }
+    }
+}
+
+impl Opened {
+    /// What people call the existing host of each node that has one.
+    pub async fn host_names(&self) -> Result<BTreeMap<NodeName, String>, Failure> {
+        let reading = self.store.cluster(&self.name).await?.map(|record| record.reading).unwrap_or_default();
+        Ok(reading.hosts.keys().filter_map(|node| Some((node.clone(), reading.host_of(node)?.to_owned()))).collect())
+    }
+
+    /// The name of the node that a user means: see `HostNames::node`.
+    pub async fn node_called(&self, name: &str) -> Result<String, Failure> {
+        let records = self.store.nodes(&self.name).await?;
+        let hosts = HostNames::read(self, None).await?;
+        Ok(hosts.node(name, records.iter().map(|record| &record.name), &*self.reporter))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_of_several_hosts_means_none_of_them() {
+        let pairs = |pairs: &[(&str, &str)]| {
+            pairs.iter().map(|(node, host)| (node.parse().unwrap(), (*host).to_owned())).collect()
+        };
+        let places =
+            [("a-1", "n1.a.org"), ("a-2", "n1.b.org:22"), ("a-3", "10.0.0.7"), ("a-4", "gate:1"), ("a-5", "gate:2")];
+        let reading =
+            Reading { hosts: pairs(&places), host_names: pairs(&[("a-3", "core.a.org")]), ..Reading::default() };
+
+        let names = HostNames::of(&[&reading, &reading]).nodes;
+        let names: Vec<String> = names.iter().map(|(name, nodes)| format!("{name}={}", nodes.join(","))).collect();
+        assert_eq!(names, ["10.0.0.7=a-3", "core=a-3", "core.a.org=a-3", "n1.a.org=a-1", "n1.b.org=a-2"]);
+    }
+}
