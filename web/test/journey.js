@@ -340,7 +340,6 @@ async function removeAndSignOut({ page, dialog, gateway }) {
 }
 
 await test(async (browser) => {
-  await assert.rejects(muster("open"), /muster serve/);
   const controller = await serve();
   write("browser", '#!/bin/sh\nprintf %s "$1" > opened\n');
   const gateway = await startServer(["open"], { BROWSER: "./browser" });

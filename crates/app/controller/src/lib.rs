@@ -19,6 +19,7 @@ mod schedules;
 mod standby;
 mod state_watch;
 mod tasks;
+pub mod viewer;
 mod web_socket;
 mod workers;
 
@@ -211,7 +212,7 @@ async fn serve_actively(
     };
     drop(reserved);
     let (https, address) = Listening::bind_tls(options.endpoint.listen, identity.tls).await.map_err(failed)?;
-    let socket = socket(&dir, options.endpoint.group.as_deref(), context)?;
+    let socket = socket(&dir.socket, options.endpoint.group.as_deref(), context)?;
     let accounts = own_host::listen(context)?;
     Served::new(address, &options.endpoint.names).write(&dir.folder)?;
     let (v, fingerprint) = (EVENT_VERSION, identity.fingerprint.as_str());
@@ -243,7 +244,7 @@ pub async fn serve_operations(
     Ok(result.map_err(anyhow::Error::from)?)
 }
 
-fn socket(dir: &ControllerDir, group: Option<&str>, context: &Context) -> Result<Listening, Failure> {
+fn socket(path: &Path, group: Option<&str>, context: &Context) -> Result<Listening, Failure> {
     let folder = &context.paths.runtime;
     let group = group.map(group_id).transpose()?;
     let bound = muster_stdx::create_in_private_dir(folder, || {
@@ -251,7 +252,7 @@ fn socket(dir: &ControllerDir, group: Option<&str>, context: &Context) -> Result
             // Members of the group can reach the socket, but not list the folder.
             fs_err::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
         }
-        match Listening::bind_unix(&dir.socket, group) {
+        match Listening::bind_unix(path, group) {
             Err(ListenError::Socket { source, .. }) if source.kind() == ErrorKind::NotFound => Err(source),
             bound => Ok(bound),
         }

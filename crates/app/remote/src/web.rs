@@ -1,6 +1,7 @@
 //! Opens a local port for the web interface of a controller, and starts a browser.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::process::Stdio;
 
 use muster_api::Health;
@@ -9,6 +10,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_server::{Gateway, Listening};
 use muster_stdx::{chain, percent_encode};
+use muster_transport::ControllerClient;
 
 use crate::contexts::{Contexts, LOCAL};
 
@@ -25,15 +27,18 @@ pub struct WebAccess {
 
 impl WebAccess {
     /// `view`: the address of the first view, up to the `?` or `&` before a further parameter. `controller`: the context given
-    /// on the command line.
+    /// on the command line. `socket`: where the pages are served instead, if no controller runs.
     pub async fn open(
         view: &str,
         port: Option<u16>,
-        controller: Option<&str>,
+        (controller, socket): (Option<&str>, Option<&Path>),
         context: &Context,
     ) -> Result<Self, Failure> {
         let contexts = Contexts::read()?;
-        let client = contexts.client(controller, &context.paths)?;
+        let client = match socket {
+            Some(socket) => ControllerClient::local(socket.to_owned()),
+            None => contexts.client(controller, &context.paths)?,
+        };
         let health = client.get::<Health>("the health", "/api/v1/health").await;
         let health = health.map_err(|error| Failure::new(chain(&error), error.hint(), ExitStatus::UNREACHABLE))?;
 

@@ -10,7 +10,7 @@ use muster_testkit::{Sandbox, count, figure, require_nodes, skipped, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{Serving, new_sandbox};
+use crate::{Serving, curl, new_sandbox};
 
 const FILE: &str = "cluster: healed\ngroups:\n  web: { count: 3, recipe: hello }\n";
 pub(crate) const HEALED_WITHIN: Duration = Duration::from_mins(2);
@@ -167,4 +167,43 @@ async fn a_killed_compute_node_works_for_slurm_again() {
     }
     figure("longest_time_from_kill_to_idle_s", format!("{:.1}", slowest.as_secs_f64()));
     serving.end().success();
+}
+
+#[test]
+fn the_web_interface_works_without_a_controller_and_repairs_nothing() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    sandbox.write("cluster.yaml", &format!("healing: {{ quarantine: 1s, patience: 1s }}\n{FILE}"));
+    sandbox.muster(&["up"]).success();
+    let mut open = sandbox.start(&["open", "--no-browser"]);
+    let link = open.wait_line(HEALED_WITHIN, |_| true).unwrap_or_else(|| panic!("no link: {}", open.stderr()));
+    let (server, code) = (link.split("/#").next().unwrap(), link.rsplit("code=").next().unwrap());
+    let ask = |token: &str, words: &[&str], path: &str| {
+        let header = format!("Authorization: Bearer {token}");
+        let (status, body) = curl(&[&["-H", &header], words].concat(), &format!("{server}/api/v1/{path}"));
+        (status, serde_json::from_str::<serde_json::Value>(&body).unwrap_or_else(|_| panic!("{path}: {body}")))
+    };
+    let session = ask(code, &["-X", "POST"], "session").1;
+    let get = |path: &str| ask(session["token"].as_str().unwrap(), &[], path);
+
+    assert!(curl(&[], server).1.contains("<html"));
+    assert_eq!(get("clusters/healed/overview").1["status"]["nodes"][1]["phase"], "ready");
+    assert_eq!(get("operations").0, "200");
+    assert_eq!(get("queues").1["message"], "tasks need a controller");
+
+    kill(first_process(&sandbox, "web-2"), Signal::SIGKILL).unwrap();
+    let points = || get("clusters/healed/history").1["times"].as_array().unwrap().len();
+    // The history has a point every 15 s, which is also how often a controller would have looked for failures.
+    let before = points();
+    wait_for("a further point in the charts", HEALED_WITHIN, || (points() > before.max(1)).then_some(()));
+    assert_ne!(get("clusters/healed/overview").1["status"]["nodes"][1]["phase"], "ready");
+    assert!(!ready(&sandbox));
+
+    // It does not keep a controller from starting, and that one repairs the node.
+    let serving = Serving::start(&sandbox, &[]);
+    wait_for("the repair", HEALED_WITHIN, || ready(&sandbox).then_some(()));
+    serving.end().success();
+    open.signal(Signal::SIGTERM);
+    assert!(open.wait().success().stderr.contains("No controller is running"));
+    sandbox.muster(&["down", "--yes"]).success();
 }

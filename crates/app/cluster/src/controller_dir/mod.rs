@@ -65,6 +65,11 @@ impl ControllerDir {
         }
     }
 
+    /// Whether a controller of this machine accepts connections. Without a listener, the attempt fails at once.
+    pub fn answers(&self) -> bool {
+        std::os::unix::net::UnixStream::connect(&self.socket).is_ok()
+    }
+
     pub fn operators(&self) -> Operators {
         Operators::new(self.documents.clone())
     }

@@ -17,6 +17,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use muster_api::Permission;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::ControllerDir;
 use muster_queue_sql::TaskQueue;
 use muster_server::{Controller, Description, Problem};
 use muster_types::{NodeName, Timestamp};
@@ -36,20 +37,49 @@ const SPAN_DEFAULT_S: u32 = 3600;
 
 /// The history of clusters is recorded by a reconciler, with the monitor that this returns.
 pub(crate) fn add(controller: &mut Controller, context: &Context, state: &Watched, queue: &TaskQueue) -> Monitor {
-    let monitor = Monitor::new(context, state);
+    let monitor = add_clusters(controller, context, state);
     controller.metrics().register_collector(Box::new(monitor.clone()));
     let observed = monitor.clone();
     controller.report_health(move || observed.health());
-    let routes = Router::new()
-        .route("/api/v1/clusters/{name}/overview", get(overview))
-        .route("/api/v1/clusters/{name}/history", get(cluster_history))
-        .route("/api/v1/queues/history", get(task_history));
+    let routes = Router::new().route("/api/v1/queues/history", get(task_history));
     controller.routes(Permission::Read, routes.with_state(monitor.clone()));
     let recording = tasks::keep_recording(queue.clone(), tasks::file(context));
     controller.service("history of tasks", |token| async move {
         token.run_until_cancelled(recording).await;
         Ok::<(), std::convert::Infallible>(())
     });
+    monitor
+}
+
+/// Without a controller: measures the clusters, and records their history while the web interface is open.
+pub(crate) fn add_for_viewer(controller: &mut Controller, context: &Context, state: &Watched) {
+    let (monitor, store) = (add_clusters(controller, context, state), Arc::clone(&state.store));
+    let recording = async move {
+        loop {
+            // A controller that has started since writes the same files.
+            let is_alone = !ControllerDir::of(&monitor.context.paths).answers();
+            for cluster in store.clusters().await.into_iter().flatten().filter(|cluster| is_alone && !cluster.removing)
+            {
+                if let Err(failure) = monitor.record(&cluster.name).await {
+                    // The page shows why a cluster cannot be measured.
+                    tracing::debug!(cluster = %cluster.name, "nothing was recorded: {}", failure.message());
+                }
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    controller.service("history of clusters", |token| async move {
+        token.run_until_cancelled(Box::pin(recording)).await;
+        Ok::<(), std::convert::Infallible>(())
+    });
+}
+
+fn add_clusters(controller: &mut Controller, context: &Context, state: &Watched) -> Monitor {
+    let monitor = Monitor::new(context, state);
+    let routes = Router::new()
+        .route("/api/v1/clusters/{name}/overview", get(overview))
+        .route("/api/v1/clusters/{name}/history", get(cluster_history));
+    controller.routes(Permission::Read, routes.with_state(monitor.clone()));
     monitor
 }
 

@@ -1,7 +1,6 @@
 //! Plans, stores and observes the schedules of a cluster file. The controller copies the stored ones into its queue.
 
 use std::collections::BTreeMap;
-use std::os::unix::net::UnixStream;
 
 use async_trait::async_trait;
 use muster_api::{Condition, HealthState, StatusDocument};
@@ -169,6 +168,6 @@ fn name_in_queue(cluster: &ClusterName, name: &str) -> String {
 pub(super) fn has_controller(context: &Context) -> bool {
     match context.shared() {
         Ok(Some(server)) => Controllers::read(&server).is_ok_and(|controllers| controllers.active().is_some()),
-        _ => UnixStream::connect(ControllerDir::of(&context.paths).socket).is_ok(),
+        _ => ControllerDir::of(&context.paths).answers(),
     }
 }
