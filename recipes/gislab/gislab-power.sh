@@ -15,7 +15,10 @@ test $for_me = yes || exit 0
 
 gislab-session sync > /dev/null
 if test -f /var/lib/gislab/session.lock; then
-    echo "no $what: the session of $(cat /var/lib/gislab/session.lock) is still active"
+    message="no $what: the session of $(cat /var/lib/gislab/session.lock) is still active"
+    echo "$message"
+    # The agent logs the output of handlers only at its level `debug`.
+    logger -t gislab-power -- "$message" 2> /dev/null || true
     exit 0
 fi
 echo "$what, as the event $SERF_USER_EVENT asks for"

@@ -26,6 +26,7 @@ pub(crate) struct Declaration<A: 'static> {
 /// The section of `muster --help` that lists a command, and the position there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Section {
+    Daily(u8),
     Build(u8),
     Inspect(u8),
     UseNodes(u8),
@@ -38,6 +39,7 @@ pub(crate) enum Section {
 impl Section {
     pub(crate) fn title(self) -> &'static str {
         match self {
+            Self::Daily(_) => "Daily work",
             Self::Build(_) => "Build and change",
             Self::Inspect(_) => "Inspect",
             Self::UseNodes(_) => "Use nodes",

@@ -2,6 +2,7 @@
 
 pub mod format;
 pub mod init;
+pub mod new_file;
 pub mod recipe;
 pub mod render;
 pub mod schema;

@@ -1,6 +1,6 @@
 //! `muster file import flock`: converts the inventory, the networks and the boot server of Flock into a cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
+use muster_authoring::new_file::{NAMES_AFTER_HOSTS, NewFile, reference, scalar};
 use muster_console::context::CommandContext;
 use muster_doc::{Diagnostic, SourceMap, Span, codes};
 use muster_inventory::{Files, Host};
@@ -59,8 +60,13 @@ muster_app::documents! {
     "import-flock" => FlockImport<'_>,
 }
 
-/// A host with the groups of the inventory that it is in.
-type Member = (Host, Vec<String>);
+/// The groups of the new file, which refer to the inventory.
+struct Groups {
+    /// The pattern that selects the hosts of each.
+    patterns: BTreeMap<GroupName, String>,
+    /// The entries and settings of the inventory that have no equivalent.
+    ignored: BTreeSet<String>,
+}
 
 pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let (folder, printer) = (Folder(std::path::absolute(&args.from)?), &context.printer);
@@ -70,35 +76,35 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     let boot =
         folder.text("space/hosts")?.map(|text| BootServer::of(&text).map_err(|cause| bad("space/hosts", &cause)));
     notes.append(&mut networks.notes);
-    for (host, _) in groups.values().flatten() {
-        notes.extend(
-            host.unsupported.iter().map(|setting| format!("`{}` of {} has no equivalent", setting.name, host.name)),
-        );
-    }
-    let text = folder.cluster_file(&args.name, &groups, &networks, boot.transpose()?.as_ref())?;
+
+    let inventory = reference(&folder.0.join(&args.hosts), &args.output)?;
+    let settings = folder.settings(&networks, boot.transpose()?.as_ref());
+    let (listed, baseline) = (groups.text(&inventory), folder.baseline(&groups, &networks)?);
+    let file = NewFile::new(&format!("cluster: {}\n{NAMES_AFTER_HOSTS}{settings}{listed}{baseline}", args.name));
     let is_shown = args.output == Path::new("-");
-    if !is_shown && args.output.exists() {
-        let message = format!("{} already exists; nothing was written", args.output.display());
-        return Err(Failure::usage(message, "remove it, or choose another file with `-o FILE`"));
-    } else if !is_shown {
-        muster_stdx::write_atomic(&std::path::absolute(&args.output)?, text.as_bytes(), 0o600)?;
+    if !is_shown {
+        file.write(&args.output, 0o600)?;
     }
-    let named = groups.iter().flat_map(|(group, members)| {
-        (1..).zip(members).map(move |(index, (host, _))| (host.name.clone(), format!("{group}-{index}")))
-    });
-    let nodes: BTreeMap<String, String> = named.collect();
+    // A file with mistakes is still the best start.
+    let hosts = file.check(&args.output, context).map(|compiled| compiled.hosts()).unwrap_or_default();
+    if hosts.is_empty() {
+        notes.push("something that `muster validate` reports in the new file".to_owned());
+    }
+    let nodes: BTreeMap<String, String> =
+        hosts.into_iter().filter_map(|host| Some((host.name, host.node?.to_string()))).collect();
+    let text = file.text();
     if !printer.is_text() {
-        printer.json(&FlockImport { version: VERSION, cluster: &args.name, nodes, text: &text, notes: &notes })?;
+        printer.json(&FlockImport { version: VERSION, cluster: &args.name, nodes, text, notes: &notes })?;
         return Ok(ExitStatus::DONE);
     }
     for note in &notes {
         context.reporter.warning(&format!("not converted: {note}"));
     }
     if is_shown {
-        printer.data(&text);
+        printer.data(text);
     } else {
         printer.line(&format!("wrote {}", args.output.display()));
-        for (host, node) in &nodes {
+        for (host, node) in nodes.iter().filter(|(host, node)| host != node) {
             printer.line(&format!("{host} becomes the node {node}"));
         }
         printer.hint(&format!("`muster plan {}` shows what `muster up` would do", args.output.display()));
@@ -159,7 +165,7 @@ impl Folder {
     }
 
     /// A node has one group: the largest of its host's groups that not all hosts are in, or else one that is named after the host.
-    fn groups(&self, file: &str, notes: &mut Vec<String>) -> Result<BTreeMap<GroupName, Vec<Member>>, Failure> {
+    fn groups(&self, file: &str, notes: &mut Vec<String>) -> Result<Groups, Failure> {
         let inventory = muster_inventory::read(file, self).map_err(|error| {
             Failure::new(error, "name Flock's folder, and its inventory with `--hosts`", ExitStatus::BAD_FILE)
         })?;
@@ -168,16 +174,19 @@ impl Folder {
         let hosts = |pattern: &str| inventory.hosts(pattern, Arc::new(Plain)).map_err(|cause| bad(file, &cause));
         let mut all = hosts("all")?;
         all.sort_by(|a, b| muster_types::natural_order(&a.name, &b.name));
-        let variables = inventory.variable_names().into_iter().filter(|name| !name.starts_with("ansible_"));
-        notes
-            .extend(variables.map(|name| format!("the variable `{name}`; write it under `vars` of its host or group")));
+        let mut ignored: BTreeSet<String> = inventory.skipped.iter().map(|entry| entry.name.clone()).collect();
+        for host in &all {
+            for setting in &host.unsupported {
+                notes.push(format!("`{}` of {} has no equivalent", setting.name, host.name));
+                ignored.insert(setting.name.clone());
+            }
+        }
         let names = inventory.group_names().filter(|name| !matches!(*name, "all" | "ungrouped"));
         let mut listed: Vec<(&str, Vec<Host>)> = names.map(|name| (name, hosts(name).unwrap_or_default())).collect();
         listed.sort_by_key(|(_, members)| (members.len() == all.len(), std::cmp::Reverse(members.len())));
-        let mut groups: BTreeMap<GroupName, Vec<Member>> = BTreeMap::new();
+        let mut groups: BTreeMap<GroupName, Vec<String>> = BTreeMap::new();
         for host in all {
             let own = listed.iter().filter(|(_, members)| members.iter().any(|member| member.name == host.name));
-            let own: Vec<String> = own.map(|(name, _)| (*name).to_owned()).collect();
             let stem = host
                 .name
                 .split('.')
@@ -185,27 +194,28 @@ impl Folder {
                 .unwrap_or_default()
                 .trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
             let valid = |name: &str| GroupName::new(name.to_lowercase().replace('_', "-")).ok();
-            let group = own.iter().map(String::as_str).chain([stem, "hosts"]).find_map(valid);
-            groups.entry(group.expect("`hosts` is a valid name")).or_default().push((host, own));
+            let group = own.map(|(name, _)| *name).chain([stem, "hosts"]).find_map(valid);
+            groups.entry(group.expect("`hosts` is a valid name")).or_default().push(host.name.clone());
         }
         if groups.is_empty() {
             return Err(bad(file, "it lists no host"));
         }
-        let mut renamed: BTreeMap<GroupName, Vec<Member>> = BTreeMap::new();
-        for (group, members) in groups {
-            renamed.entry(unambiguous(group, &members)).or_default().extend(members);
-        }
-        Ok(renamed)
+        // A whole group of the inventory is named, so that its later hosts become nodes too.
+        let pattern = |group: &GroupName, names: &[String]| {
+            let is_same = |(name, members): &&(&str, Vec<Host>)| {
+                name.to_lowercase().replace('_', "-") == group.as_str()
+                    && members.len() == names.len()
+                    && members.iter().all(|host| names.contains(&host.name))
+            };
+            listed.iter().find(is_same).map_or_else(|| names.join(","), |(name, _)| (*name).to_owned())
+        };
+        let patterns = groups.iter().map(|(group, names)| (group.clone(), pattern(group, names))).collect();
+        Ok(Groups { patterns, ignored })
     }
 
-    fn cluster_file(
-        &self,
-        name: &ClusterName,
-        groups: &BTreeMap<GroupName, Vec<Member>>,
-        networks: &Networks,
-        boot: Option<&BootServer>,
-    ) -> Result<String, Failure> {
-        let mut text = format!("cluster: {name}\n");
+    /// The lines for the log-in and the networks.
+    fn settings(&self, networks: &Networks, boot: Option<&BootServer>) -> String {
+        let mut text = String::new();
         let key = Some(self.0.join("keys/sysop")).filter(|path| path.exists());
         let system = networks.named.get("system").map(ToString::to_string);
         let ssh =
@@ -226,16 +236,13 @@ impl Folder {
             let advice = "# For blank machines, add this, and a group with `provider: metal` whose hosts have a `mac`:";
             writeln!(text, "{advice}\n# metal: {}", mapping(metal)).ok();
         }
-        text.push_str("groups:\n");
-        for (group, members) in groups {
-            writeln!(text, "  {group}:\n    hosts:").ok();
-            for (index, member) in (1..).zip(members) {
-                writeln!(text, "      - {}", entry(member, group, index)).ok();
-            }
-        }
-        text.push_str(
-            "# `muster up --profile baseline` replaces `bootstrap`, `secure` and `ground`.\nprofiles:\n  baseline:\n",
-        );
+        text
+    }
+
+    fn baseline(&self, groups: &Groups, networks: &Networks) -> Result<String, Failure> {
+        let mut text =
+            "# `muster up --profile baseline` replaces `bootstrap`, `secure` and `ground`.\nprofiles:\n  baseline:\n"
+                .to_owned();
         let keys =
             self.text("keys/sysop.pub")?.map(|key| json!([{ "name": "sysop", "ssh_authorized_keys": [key.trim()] }]));
         let list = |items: &[String]| (!items.is_empty()).then(|| json!(items));
@@ -245,32 +252,25 @@ impl Folder {
             ("time_servers", list(&networks.time_servers)),
         ];
         writeln!(text, "    keep: true\n    vars: {}\n    groups:", mapping(vars)).ok();
-        for group in groups.keys() {
+        for group in groups.patterns.keys() {
             writeln!(text, "      {group}: {{ recipe: baseline }}").ok();
         }
         Ok(text)
     }
 }
 
-/// Nodes are numbered from 1. If `core-02` would so become `core-1`, the group gets another name.
-fn unambiguous(group: GroupName, members: &[Member]) -> GroupName {
-    let number = |host: &Host| host.name.strip_prefix(group.as_str())?.trim_start_matches('-').parse::<u32>().ok();
-    let is_shifted = (1..).zip(members).any(|(index, (host, _))| number(host).is_some_and(|own| own != index));
-    GroupName::new(format!("{group}-hosts")).ok().filter(|_| is_shifted).unwrap_or(group)
-}
-
-/// The host's name and its other groups remain as groups for Ansible.
-fn entry((host, groups): &Member, group: &GroupName, index: u32) -> String {
-    let is_own = |name: &&String| *name == group.as_str() || **name == format!("{group}-{index}");
-    let others: Vec<&String> = std::iter::once(&host.name).chain(groups).filter(|name| !is_own(name)).collect();
-    mapping([
-        ("address", Some(json!(host.address))),
-        ("user", host.user.as_ref().map(|user| json!(user))),
-        ("port", host.port.map(Into::into)),
-        ("key", host.key.as_ref().map(|key| json!(key))),
-        ("jump", host.jump.as_ref().map(|jump| json!(jump))),
-        ("vars", (!others.is_empty()).then(|| json!({ "ansible_groups": others }))),
-    ])
+impl Groups {
+    /// The file refers to the inventory, so that playbooks keep its names, groups and variables.
+    fn text(&self, inventory: &Path) -> String {
+        let inventory = scalar(&inventory.to_string_lossy());
+        let ignore = if self.ignored.is_empty() { String::new() } else { format!(", ignore: {}", json!(self.ignored)) };
+        let mut text = "groups:\n".to_owned();
+        for (group, pattern) in &self.patterns {
+            writeln!(text, "  {group}:\n    hosts: {{ inventory: {inventory}, group: {}{ignore} }}", scalar(pattern))
+                .ok();
+        }
+        text
+    }
 }
 
 /// YAML on one line, without the missing values.

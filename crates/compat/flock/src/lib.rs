@@ -30,10 +30,13 @@ impl<'a> Invocation<'a> {
     pub fn parse(words: &'a [String]) -> Result<Self, Failure> {
         let hint =
             format!("write one of {}, and then the hosts, as in `muster flock ping @@core`", COMMANDS.join(", "));
-        let [command, hosts, arguments @ ..] = words else { return Err(Failure::usage("the hosts are missing", hint)) };
-        if !COMMANDS.contains(&command.as_str()) {
+        if let Some(command) = words.first().filter(|command| !COMMANDS.contains(&command.as_str())) {
+            let instead =
+                "Muster makes the keys of a cluster itself; write its file with `muster init` or `muster import flock`";
+            let hint = if command == "init" { instead.to_owned() } else { hint };
             return Err(Failure::usage(format!("Flock's command `{command}` is not supported"), hint));
         }
+        let [command, hosts, arguments @ ..] = words else { return Err(Failure::usage("the hosts are missing", hint)) };
         if matches!(command.as_str(), "play" | "command") && arguments.is_empty() {
             return Err(Failure::usage(format!("`{command}` needs something to run"), "write it after the hosts"));
         }
@@ -87,7 +90,8 @@ impl<'a> Invocation<'a> {
         for (node, own) in nodes {
             // Flock's hosts have two digits.
             let padded = node.index().filter(|index| *index < 10).map(|index| format!("{}-{index:02}", node.group()));
-            let is_taken = |name: &String| nodes.iter().any(|(_, groups)| groups.contains(name));
+            let is_taken =
+                |name: &String| nodes.iter().any(|(other, groups)| other.as_str() == name || groups.contains(name));
             for group in own.iter().cloned().chain(padded.filter(|name| !is_taken(name))) {
                 groups.entry(group).or_default().push(node.as_str());
             }
@@ -130,7 +134,13 @@ mod tests {
     use super::*;
 
     fn translated(line: &str) -> String {
-        let nodes = [("core-1", "core"), ("core-2", "core db"), ("compute-1", "compute cn-07")];
+        let nodes = [
+            ("core-1", "core"),
+            ("core-2", "core db"),
+            ("compute-1", "compute cn-07"),
+            ("gpu-01", "gpu"),
+            ("gate", "gate"),
+        ];
         let nodes = nodes.map(|(node, groups)| (node.parse().unwrap(), groups.split(' ').map(str::to_owned).collect()));
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         Invocation::parse(&words)
@@ -149,6 +159,9 @@ mod tests {
             ("bootlog alice@@cn*", "logs compute-1 --journal --boot"),
             ("play @@db Cargo.toml -e a=b", "play core-2 Cargo.toml -- -e a=b"),
             ("play @@core secure", "there is no playbook secure.yml"),
+            ("init", "Flock's command `init` is not supported"),
+            ("ssh @@gpu-01", "shell gpu-01"),
+            ("ssh @@gate", "shell gate"),
         ] {
             assert_eq!(translated(line), expected);
         }

@@ -7,6 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
+use muster_authoring::new_file::{NewFile, require_unused, write_new};
 use muster_cluster::file::read::{folder, source};
 use muster_console::context::CommandContext;
 use muster_doc::DiagnosticDocument;
@@ -15,7 +16,6 @@ use muster_occopus::Imported;
 use muster_occopus_compile::{
     CompiledExt as _, DEFINITIONS_FILE, NodeDefinitions, Occopus, compile, differences, is_infrastructure,
 };
-use muster_stdx::write_atomic;
 use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -83,7 +83,9 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     if context.printer.is_text() && !warnings.is_empty() {
         context.printer.diagnostics(&warnings, &original.sources);
     }
+    // The edition only changes how later edits are applied, so the comparison does without it.
     let nodes = compare(&original, &imported, context)?;
+    let imported = Imported { cluster: NewFile::new(&imported.cluster).text().to_owned(), ..imported };
     if show && context.printer.is_text() {
         context.printer.data(&imported.cluster);
         return Ok(ExitStatus::DONE);
@@ -197,12 +199,7 @@ fn write(imported: &Imported, output: &Path) -> Result<Vec<PathBuf>, Failure> {
     let folder = folder(output);
     let beside = imported.files.keys().map(|path| folder.join(path));
     let all: Vec<PathBuf> = beside.chain([output.to_owned()]).collect();
-    if let Some(taken) = all.iter().find(|path| path.exists()) {
-        return Err(Failure::usage(
-            format!("{} already exists; nothing was written", taken.display()),
-            "remove it, or choose another file with `-o FILE`",
-        ));
-    }
+    all.iter().try_for_each(|path| require_unused(path))?;
     let name = output.file_name().ok_or_else(|| {
         Failure::usage(format!("{} is not a file name", output.display()), "give a file, as in `-o cluster.yaml`")
     })?;
@@ -213,11 +210,8 @@ fn write(imported: &Imported, output: &Path) -> Result<Vec<PathBuf>, Failure> {
 fn put(imported: &Imported, folder: &Path, name: &Path) -> Result<(), Failure> {
     let beside = imported.files.iter().map(|(path, text)| (folder.join(path), text));
     for (path, text) in beside.chain([(folder.join(name), &imported.cluster)]) {
-        if let Some(folder) = path.parent() {
-            fs_err::create_dir_all(folder)?;
-        }
         // Variables may be secrets, so only the owner may read the files.
-        write_atomic(&path, text.as_bytes(), 0o600)?;
+        write_new(&path, text, 0o600)?;
     }
     Ok(())
 }

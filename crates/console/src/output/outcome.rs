@@ -81,6 +81,10 @@ pub(crate) fn operation_summary(end: &RunEnd, operation: NodeOperation, printer:
     match printer.format {
         Format::JsonLines => return Ok(()),
         Format::Json => return printer.json(&RunResult::new(end)),
+        // These nodes are still waiting for their work to end.
+        Format::Text if matches!(operation, NodeOperation::RebootWhenIdle | NodeOperation::UpdateWhenIdle) => {
+            accounts_with(outcome, Phase::Draining.as_str(), printer);
+        }
         Format::Text => accounts(outcome, printer),
     }
     let word = match operation {
@@ -106,11 +110,19 @@ pub(crate) fn operation_summary(end: &RunEnd, operation: NodeOperation, printer:
 
 /// Prints a line for each node, then warnings and errors.
 pub fn accounts(outcome: &Outcome, printer: &Printer) {
+    accounts_with(outcome, "drained", printer);
+}
+
+/// `draining`: the word for the nodes that end the run in that phase.
+fn accounts_with(outcome: &Outcome, draining: &str, printer: &Printer) {
     if !outcome.nodes.is_empty() {
         let rows = outcome.nodes.iter().map(|node| {
             vec![
                 node.name.to_string(),
-                printer.data_tone(node.phase.as_str(), tone(node.phase)),
+                printer.data_tone(
+                    if node.phase == Phase::Draining { draining } else { node.phase.as_str() },
+                    tone(node.phase),
+                ),
                 node.addresses.first().map(ToString::to_string).unwrap_or_default(),
                 duration(node.took.as_millis()),
                 node.reason.clone(),

@@ -33,11 +33,27 @@ pub enum Overlap {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "`{text}` is not a valid schedule: write minute, hour, day of the month, month, day of the week, and optionally a time zone, as in `30 2 * * 1-5 Europe/Budapest`; or @hourly, @daily, @weekly, @monthly, @yearly or @reboot"
-)]
-pub struct ScheduleError {
-    text: String,
+pub enum ScheduleError {
+    #[error(
+        "`{text}` is not a valid schedule: write minute, hour, day of the month, month, day of the week, and optionally a time zone, as in `30 2 * * 1-5 Europe/Budapest`; or @hourly, @daily, @weekly, @monthly, @yearly or @reboot"
+    )]
+    Times { text: String },
+    #[error("`{zone}` is not a known time zone: write a region and a city, as in `America/Los_Angeles`, or `UTC`")]
+    Zone { zone: String },
+}
+
+impl ScheduleError {
+    /// The zone is the mistake if the text is valid with another last word.
+    fn about(text: &str) -> Self {
+        match text.trim_end().rsplit_once(char::is_whitespace) {
+            Some((times, zone))
+                if zone.starts_with(char::is_alphabetic) && Times::read(&format!("{times} UTC")).is_some() =>
+            {
+                Self::Zone { zone: zone.to_owned() }
+            }
+            _ => Self::Times { text: text.to_owned() },
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -77,7 +93,7 @@ pub enum Due {
 impl Schedule {
     /// `text`: five fields or a name such as `@daily`, then a time zone; the default is UTC.
     pub fn new(text: &str, overlap: Overlap) -> Result<Self, ScheduleError> {
-        let times = Times::read(text).ok_or_else(|| ScheduleError { text: text.to_owned() })?;
+        let times = Times::read(text).ok_or_else(|| ScheduleError::about(text))?;
         Ok(Self { times, overlap })
     }
 
@@ -171,6 +187,21 @@ impl FromStr for Overlap {
             "allow" => Ok(Self::Allow),
             "replace" => Ok(Self::Replace),
             _ => Err(OverlapError { text: text.to_owned() }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_zone_is_named_as_the_mistake() {
+        let error = |text| Schedule::new(text, Overlap::Skip).unwrap_err().to_string();
+        assert!(error("0 8 * * 1-5 PST").starts_with("`PST` is not a known time zone"));
+        assert!(error("@daily Europe/Nowhere").starts_with("`Europe/Nowhere` is not a known time zone"));
+        for text in ["0 25 * * * UTC", "0 0 8 * * 1", "0 8 * PST"] {
+            assert!(error(text).contains("is not a valid schedule"), "{text}");
         }
     }
 }

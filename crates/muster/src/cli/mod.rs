@@ -6,6 +6,7 @@ mod groups;
 mod help;
 pub(crate) mod multicall;
 mod single;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 
@@ -30,7 +31,9 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = impl Into<OsString>>) ->
 }
 
 fn parse_with_all_commands(arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    let matches = definition().try_get_matches_from(arguments)?;
+    let matches = definition()
+        .try_get_matches_from(arguments)
+        .map_err(|error| suggestions::add(error, arguments, &definition()))?;
     match groups::parse(&matches) {
         Some(command) => Ok(Cli { global: Global::from_arg_matches(&matches)?, command: Command::Listed(command?) }),
         None => Cli::from_arg_matches(&matches),

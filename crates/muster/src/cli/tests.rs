@@ -92,3 +92,29 @@ fn the_help_lists_at_most_48_commands() {
     definition().debug_assert();
     assert!(definition().get_subcommands().filter(|command| !command.is_hide_set()).count() <= 48);
 }
+
+#[test]
+fn the_help_begins_with_the_ten_commands_of_daily_work() {
+    let help = definition().render_help().to_string();
+    let first = help.split("\n\n").find(|section| section.contains(":\n")).unwrap();
+    let words: Vec<&str> = first.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(words.join(" "), "Daily status plan up rollback explain logs exec shell node open");
+}
+
+#[test]
+fn commands_of_other_tools_lead_to_the_right_one() {
+    let error = |line| parse(arguments(line)).unwrap_err().to_string();
+    for (line, right) in [
+        ("apply -f lab.yaml", "muster up"),
+        ("-c lab destroy", "muster down"),
+        ("diff", "muster plan --diff"),
+        ("ssh n1", "muster shell NODE"),
+    ] {
+        assert!(
+            error(line).contains(&format!("tip: `{right}`")) && !error(line).contains("similar"),
+            "{}",
+            error(line)
+        );
+    }
+    assert!(!error("volume destroy").contains("muster down"));
+}

@@ -108,7 +108,7 @@ documents! {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::UseNodes(1)),
+    section: Some(Section::Daily(7)),
     documents: &[DOCUMENTS],
     execution,
     run: Run::Command(|args, context| Box::pin(run(args, context))),

@@ -63,7 +63,7 @@ documents! {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Inspect(6)),
+    section: Some(Section::Daily(5)),
     documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Look(Permission::Read)),
     run: Run::Command(|args, context| Box::pin(async move { run(&args, context).await })),

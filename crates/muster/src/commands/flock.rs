@@ -16,7 +16,7 @@ use crate::nested;
 /// pattern of Ansible.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  muster flock ping @@core\n  muster flock play @@core database --extra-vars master=core-1\n  \
+    after_help = "Examples:\n  muster flock ping @@core\n  muster flock play @@core database --extra-vars master=core-01\n  \
                         muster flock command root@core-01 uptime"
 )]
 pub(crate) struct Args {
@@ -35,7 +35,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let invocation = Invocation::parse(&args.words)?;
     let inventory = super::inventory::read("*", context).await?;
-    let nodes: Vec<_> = inventory.nodes.into_iter().map(|host| (host.name, host.groups)).collect();
+    let nodes: Vec<_> =
+        inventory.nodes.into_iter().map(|host| (host.name, [host.groups, host.known_as].concat())).collect();
     let (program, words) = (nested::program(context)?.words, invocation.translate(&nodes)?);
     let mut command = std::process::Command::new(&program[0]);
     command.args(&program[1..]).args((!context.printer.is_text()).then_some("--json")).args(words);

@@ -1,6 +1,5 @@
 //! `muster init`: writes a first cluster file, with further options as comments.
 
-use std::future::ready;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -8,7 +7,8 @@ use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::{documents, paths};
-use muster_authoring::init::{default_name, write};
+use muster_authoring::init::{ExistingHosts, FirstFile, default_name, write, write_for_hosts};
+use muster_authoring::new_file::require_unused;
 use muster_cluster::file::read::folder;
 use muster_console::context::CommandContext;
 use muster_engine::compile::{Listed, find_recipe, recipes};
@@ -21,9 +21,11 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Write a first cluster file, with further options as comments
 ///
-/// On a terminal, it asks for values that are not given as options; otherwise it uses defaults.
+/// On a terminal, it asks for values that are not given as options; otherwise it uses defaults. With `--hosts` or `--inventory`,
+/// it logs in to the hosts, changes nothing there, and writes a file with their users and roles. The first host becomes the head.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster init\n  muster init --recipe slurm --count 4\n  \
+                        muster init --recipe slurm --hosts 'n[1-4]'\n  muster init --recipe slurm --inventory hosts.ini\n  \
                         muster init --name demo --recipe none --count 3 -o demo/cluster.yaml")]
 pub(crate) struct Args {
     /// The name of the cluster; default: the name of the folder
@@ -35,6 +37,12 @@ pub(crate) struct Args {
     /// Number of worker nodes
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     count: Option<u32>,
+    /// Use these existing hosts, which ssh reaches: 'n[1-4]', ops@10.0.0.7:2222
+    #[arg(long, value_name = "HOSTS", conflicts_with_all = ["count", "inventory"])]
+    hosts: Option<String>,
+    /// Use the hosts of this inventory of Ansible; its groups are used if they have the names of the recipe's roles
+    #[arg(long, value_name = "FILE", conflicts_with = "count")]
+    inventory: Option<PathBuf>,
     /// The file to write
     #[arg(short, long, value_name = "FILE", default_value = paths::DEFAULT_FILE)]
     output: PathBuf,
@@ -59,18 +67,12 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(1)),
     documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Here),
-    run: Run::Command(|args, context| Box::pin(ready(run(args, context)))),
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let Args { name, recipe, count, output } = args;
-    if output.exists() {
-        let message = format!("{} already exists; nothing was written", output.display());
-        return Err(Failure::usage(
-            message,
-            "choose another file with `-o FILE`, or use the existing one: `muster up`",
-        ));
-    }
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let Args { name, recipe, count, hosts, inventory, output } = args;
+    require_unused(&output)?;
     let folder = folder(&output);
     let name = match name {
         Some(name) => name,
@@ -85,13 +87,11 @@ fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
             ask("Recipe for the nodes", NONE, |answer| chosen(answer, &folder))?
         }
     };
-    let count = match count {
-        Some(count) => count,
-        None => ask("Number of worker nodes", "1", |answer| {
-            answer.parse().ok().filter(|count| (1..=10_000).contains(count)).ok_or("enter a number from 1 to 10000")
-        })?,
-    };
-    write(&name, recipe.as_ref(), count, &output, context)?;
+    let first = FirstFile { name: &name, recipe: recipe.as_ref(), output: &output };
+    match hosts.as_deref().map(ExistingHosts::List).or_else(|| inventory.as_deref().map(ExistingHosts::Inventory)) {
+        Some(hosts) => Box::pin(write_for_hosts(first, hosts, context)).await?,
+        None => write(first, count.map_or_else(ask_count, Ok)?, context)?,
+    }
     if !context.printer.is_text() {
         context.printer.json(&InitResult { version: VERSION, cluster: &name, file: &output })?;
         return Ok(ExitStatus::DONE);
@@ -100,6 +100,12 @@ fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let shown = if output == Path::new(paths::DEFAULT_FILE) { String::new() } else { format!(" {}", output.display()) };
     context.printer.hint(&format!("`muster plan{shown}` shows what would be created, `muster up{shown}` creates it"));
     Ok(ExitStatus::DONE)
+}
+
+fn ask_count() -> Result<u32, Failure> {
+    ask("Number of worker nodes", "1", |answer| {
+        answer.parse().ok().filter(|count| (1..=10_000).contains(count)).ok_or("enter a number from 1 to 10000")
+    })
 }
 
 /// Asks until the answer is valid. Without a terminal, uses the default.

@@ -56,7 +56,7 @@ documents! {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Inspect(9)),
+    section: Some(Section::Daily(10)),
     documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Here),
     run: Run::Command(|args, context| Box::pin(run(args, context))),

@@ -58,7 +58,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Build(2)),
+    section: Some(Section::Daily(2)),
     documents: &[plan::DOCUMENTS],
     execution: |args| Execution {
         reading: args.reading.options(),

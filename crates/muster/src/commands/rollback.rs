@@ -41,7 +41,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Build(9)),
+    section: Some(Section::Daily(4)),
     documents: &[&[DocumentType::of::<RunResult<'_>>("rollback"), DocumentType::of::<PlanResult>("rollback-dry-run")]],
     execution: |args| {
         Execution::new(if args.dry_run { Route::Look(Permission::Operate) } else { Route::Change(Permission::Operate) })

@@ -39,7 +39,7 @@ impl Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::UseNodes(2)),
+    section: Some(Section::Daily(8)),
     documents: &[],
     execution: |args| Execution {
         input: Input::Keys,

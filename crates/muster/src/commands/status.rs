@@ -34,7 +34,7 @@ pub(crate) struct Args {
 const REMEDIES_SHOWN_MAX: usize = 5;
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Inspect(1)),
+    section: Some(Section::Daily(1)),
     documents: &[&[DocumentType::of::<StatusDocument>("status")]],
     execution: |_| Execution::new(Route::Look(Permission::Read)),
     run: Run::Command(|args, context| Box::pin(run(args, context))),

@@ -53,7 +53,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Build(3)),
+    section: Some(Section::Daily(3)),
     documents: &[&[
         DocumentType::of::<muster_app::outcome::RunResult<'_>>("up"),
         DocumentType::of::<muster_api::Event>("up-line"),

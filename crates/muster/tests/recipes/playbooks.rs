@@ -129,22 +129,28 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
         sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json()
     };
     let converted = convert(&str::to_owned);
-    assert_eq!(converted["nodes"], json!({ "core-01": "core-1", "core-02": "core-2", "gate": "gate-1" }));
+    assert_eq!(converted["nodes"], json!({ "core-01": "core-01", "core-02": "core-02", "gate": "gate" }));
     assert_eq!(converted["notes"].as_array().unwrap().len(), 3, "{converted}");
     assert!(converted["text"].as_str().unwrap().contains("time_servers: [\"10.1.1.253\"]"), "{converted}");
-    for part in
-        ["compute: \"10.1.1.0/24\"", "subnet: \"10.1.1.0/24\"", "[\"core-02\",\"db\"]", "admin_from: [\"10.1.1.254\"]"]
-    {
+    for part in [
+        "compute: \"10.1.1.0/24\"",
+        "subnet: \"10.1.1.0/24\"",
+        "inventory: flock/hosts, group: core }",
+        "\nedition: 2027 ",
+        "admin_from: [\"10.1.1.254\"]",
+    ] {
         assert!(converted["text"].as_str().unwrap().contains(part), "{part}: {converted}");
     }
-    assert_eq!(convert(&|text| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))), converted);
+    let from_windows = |text: &str| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
+    // Ansible takes the mark for a part of the first name, so the inventory must not have one.
+    assert!(convert(&from_windows)["notes"][3].as_str().unwrap().contains("`muster validate`"));
+    assert_eq!(convert(&|text| if text == hosts { text.replace('\n', "\r\n") } else { from_windows(text) }), converted);
 
     shell(&sandbox, "muster import flock flock; muster validate; muster validate --profile baseline").success();
     assert_says(&sandbox.muster(&["import", "flock", "flock"]).exits(64), "already exists");
     sandbox.write("flock/hosts", "[core]\ncore-03 mysql_id=7\ncore-02\n");
     let shifted = sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json();
-    assert_eq!(shifted["nodes"], json!({ "core-02": "core-hosts-1", "core-03": "core-hosts-2" }));
-    assert!(shifted["notes"][0].as_str().unwrap().contains("mysql_id"), "{shifted}");
+    assert_eq!(shifted["nodes"], json!({ "core-02": "core-02", "core-03": "core-03" }));
     sandbox.write("flock/space/hosts", "boot_server=soon");
     assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
     sandbox.write("flock/networks.yml", "masks:\n  system: 16\n  system: 24\n");

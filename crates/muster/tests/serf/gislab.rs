@@ -54,7 +54,8 @@ fn machines_follow_the_events_of_gis_lab() {
     until(&sandbox, "gislab-cluster members -status=alive -tag session-active=eva | awk '{print $1}'", "client-2");
     let boot = |node: &str| on(&sandbox, node, "stat -c %Y /proc/1").success().stdout;
     let (first, second) = (boot("client-1"), boot("client-2"));
-    on(&sandbox, "server-1", "gislab-cluster event -coalesce=false reboot 'client-2, nobody'").success();
+    let sent = on(&sandbox, "server-1", "gislab-cluster event -coalesce=false reboot 'client-2, nobody'").success();
+    assert!(sent.stderr.contains("client-2 skips the reboot while the session of eva is active"), "{sent}");
     on(&sandbox, "server-1", "gislab-cluster event -coalesce=false reboot").success();
     wait_for("the reboot of client-1", PATIENCE, || {
         let said = on(&sandbox, "client-1", "stat -c %Y /proc/1");

@@ -108,6 +108,48 @@ fn commands_take_the_names_of_hosts_and_groups() {
 }
 
 #[test]
+fn a_first_file_has_the_roles_and_users_of_the_hosts() {
+    let mut lab = Lab::new(3);
+    lab.sandbox = lab.sandbox.with_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
+    let login = lab.muster("exec --hosts a1 -- id -un").success().stdout.split_whitespace().last().unwrap().to_owned();
+    lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob");
+    lab.hosts.run("a2", "useradd -u 4101 ann; useradd -u 4103 bob; useradd -u 4104 -s /usr/sbin/nologin app");
+    let written = |file: &str| {
+        lab.muster(&format!("fmt --check {file}")).success();
+        fs_err::read_to_string(lab.sandbox.work().join(file)).unwrap()
+    };
+
+    let done = lab.muster("init --name lab --hosts a[1-3] --recipe slurm -o slurm.yaml").success();
+    assert_says(&done, &["the user bob is left out, since its ids differ: 4102:4102 on a1, 4103:4103 on a2"]);
+    let text = written("slurm.yaml");
+    for part in [
+        "\nedition: 2027 ",
+        "\nnode_names: hosts ",
+        "\n    - { name: ann, uid: 4101, gid: 4101 }\n",
+        "  head:\n    recipe: slurm/head\n    hosts: [a1]\n  compute:\n    recipe: slurm/compute\n    hosts: [\"a[2-3]\"]\n",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains(&format!("name: {login},")) && !text.contains("name: app"), "{text}");
+    lab.muster("init --hosts a3 --recipe slurm -o one/cluster.yaml").success();
+    assert!(written("one/cluster.yaml").contains("recipe: [slurm/head, slurm/compute]\n    hosts: [a3]\n"));
+
+    lab.sandbox.write("roles.ini", "[compute]\na1\n[head]\na2\n");
+    lab.muster("init --inventory roles.ini --recipe slurm -o roles.yaml").success();
+    assert!(written("roles.yaml").contains("slurm/head\n    hosts: { inventory: roles.ini, group: head }"));
+    lab.sandbox.write("flat.ini", "big ansible_host=a3\na1\na2\n");
+    lab.muster("init --inventory flat.ini --recipe slurm -o flat.yaml").success();
+    assert!(written("flat.yaml").contains("slurm/compute\n    hosts: { inventory: flat.ini, group: \"all,!big\" }"));
+
+    assert_says(&lab.muster("init --hosts a1,a2:1").exits(69), &["cannot read a2:1", "nothing was written"]);
+    lab.muster("init --name lab --inventory flat.ini").success();
+    assert!(written("cluster.yaml").contains("#     ann: { uid: 4101 }\n"));
+    lab.muster("up --yes").success();
+    assert_says(&lab.muster("exec * -- hostname").success(), &["big  a3", "a1   a1"]);
+    lab.muster("down --yes").success();
+}
+
+#[test]
 fn only_new_nodes_are_named_after_their_hosts() {
     let lab = Lab::new(3);
     let apply = |top: &str, hosts: &str| {

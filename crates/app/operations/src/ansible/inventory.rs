@@ -44,6 +44,9 @@ pub struct Host {
     pub is_selected: bool,
     /// Its own group, and those of `ansible_groups`.
     pub groups: Vec<String>,
+    /// The groups and the name that its host has in the user's own inventory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_as: Vec<String>,
     address: Option<String>,
     vars: Variables,
     /// For an existing host.
@@ -97,7 +100,12 @@ impl Inventory {
         let mut records = opened.nodes().await?;
         records.sort_by_key(|node| (node.group.clone(), node.name.index()));
         for node in records {
-            let host = inventory.host(&node, listed.get(&node.name), selected.contains(&node.name));
+            let mut host = inventory.host(&node, listed.get(&node.name), selected.contains(&node.name));
+            if let Some(file) = &file {
+                host.known_as = file.inventory_groups(&node.name);
+                let name = listed.get(&node.name).and_then(|(listed, _)| listed.inventory_name.clone());
+                host.known_as.extend(name.filter(|name| name != node.name.as_str()));
+            }
             inventory.nodes.push(host);
         }
         Ok(inventory)
@@ -115,6 +123,7 @@ impl Inventory {
                 .chain(more.filter_map(Value::as_str))
                 .map(str::to_owned)
                 .collect(),
+            known_as: Vec::new(),
             address: node.addresses.first().map(ToString::to_string),
             login: listed.and_then(|(_, login)| login.clone()),
             vars,

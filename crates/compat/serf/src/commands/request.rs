@@ -4,15 +4,32 @@ use bytes::Bytes;
 
 use super::flags;
 use crate::commands::call::{Call, Stop};
-use crate::rpc::types::UserEvent;
+use crate::rpc::types::{Member, UserEvent};
 
 pub(crate) async fn event(call: &mut Call<'_, '_>) -> Result<(), Stop> {
     let (name, payload) = name_and_payload(call, "An event name must be specified.")?;
     let coalesce = call.flags.bool("coalesce").unwrap_or(true);
     let mut client = call.connect().await?;
+    let hosts = String::from_utf8_lossy(&payload).into_owned();
     let sent = client.event(UserEvent { coalesce, name: name.clone(), payload }).await;
     call.done("Error sending event", sent)?;
-    call.line(format!("Event '{name}' dispatched! Coalescing enabled: {coalesce}"))
+    call.line(format!("Event '{name}' dispatched! Coalescing enabled: {coalesce}"))?;
+    if matches!(name.as_str(), "reboot" | "shutdown") {
+        // The event is sent, so an error here must not look like its failure.
+        for (member, users) in with_sessions(&client.members().await.unwrap_or_default(), &hosts) {
+            call.hint(&format!("{member} skips the {name} while the session of {users} is active"))?;
+        }
+    }
+    Ok(())
+}
+
+/// The clients of GIS.lab that ignore an event for these hosts, each with its users. No hosts mean all.
+fn with_sessions<'a>(members: &'a [Member], hosts: &str) -> Vec<(&'a str, &'a str)> {
+    let hosts: Vec<&str> = hosts.split([',', ' ', '\t', '\n']).filter(|host| !host.is_empty()).collect();
+    let is_meant =
+        |name: &str| hosts.is_empty() || hosts.iter().any(|host| *host == name || name.split('.').next() == Some(host));
+    let meant = members.iter().filter(|member| member.status == "alive" && is_meant(&member.name));
+    meant.filter_map(|member| Some((member.name.as_str(), member.tags.get("session-active")?.as_str()))).collect()
 }
 
 /// The name and payload of an event or a query.

@@ -47,7 +47,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Inspect(4)),
+    section: Some(Section::Daily(6)),
     documents: &[&[DocumentType::of::<LogLine>("logs")], journal::DOCUMENTS],
     execution: |args| match args.node.as_ref().filter(|_| args.journal) {
         Some(nodes) => journal::execution(nodes),

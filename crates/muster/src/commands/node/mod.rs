@@ -97,7 +97,7 @@ struct Worked {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Build(5)),
+    section: Some(Section::Daily(9)),
     documents: &[
         away::DOCUMENTS,
         kept::DOCUMENTS,

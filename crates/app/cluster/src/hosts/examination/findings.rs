@@ -38,6 +38,10 @@ impl Answer {
         self.has("cluster")
     }
 
+    pub(super) fn has_firewall(&self) -> bool {
+        matches!(self.facts.firewalls().first(), Some(Firewall::Firewalld | Firewall::Ufw))
+    }
+
     pub(super) fn findings(&self, recipes: &[Recipe]) -> Vec<Finding> {
         let system = System::of_fact(&self.facts.system());
         let name = system.as_ref().map_or_else(|| "unknown".to_owned(), System::to_string);

@@ -1,5 +1,6 @@
 //! Reads hosts that need not belong to a cluster, and says what will work on them. Changes nothing.
 
+mod accounts;
 mod findings;
 
 use std::collections::BTreeSet;
@@ -10,13 +11,16 @@ use futures_util::future::join_all;
 use muster_app::env::{SSH_CONFIG, SUDO_PASSWORD};
 use muster_app::error::Failure;
 use muster_engine::compile::recipes;
-use muster_provider::{Finding, Verdict};
+use muster_provider::Finding;
+pub use muster_provider::Verdict;
 use muster_recipe::Recipe;
-use muster_ssh::{Client, Problem, Session, Settings, SshError, Target};
+pub use muster_ssh::Target;
+use muster_ssh::{Client, Problem, Session, Settings, SshError};
 use muster_types::{Redacted, host_facts};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use self::accounts::{Account, Accounts};
 use self::findings::Answer;
 use crate::context::Context;
 
@@ -30,6 +34,20 @@ pub struct ExaminedHost {
     pub findings: Vec<Finding>,
     /// It has answered as root, and belongs to no cluster.
     pub is_free: bool,
+    /// Not in reports, which have no names of people.
+    #[serde(skip)]
+    pub accounts: Accounts,
+    /// It runs a firewall that Muster can open.
+    #[serde(skip)]
+    pub has_firewall: bool,
+}
+
+impl ExaminedHost {
+    /// A host of which nothing else is known.
+    pub fn new(host: String, findings: Vec<Finding>) -> Self {
+        let verdict = findings.iter().map(|finding| finding.verdict).fold(Verdict::Good, Verdict::max);
+        Self { host, verdict, findings, is_free: false, accounts: Accounts::default(), has_firewall: false }
+    }
 }
 
 pub struct HostExamination {
@@ -43,7 +61,7 @@ pub fn host_names(list: &str) -> Result<Vec<String>, Failure> {
     Ok(targets(list)?.iter().map(ToString::to_string).collect())
 }
 
-fn targets(list: &str) -> Result<Vec<Target>, Failure> {
+pub fn targets(list: &str) -> Result<Vec<Target>, Failure> {
     let hint = "separate hosts by commas: 'n[01-16]', ops@10.0.0.7:2222";
     let mut targets = Target::parse_all(list).map_err(|error| Failure::usage(error, hint))?;
     let mut seen = BTreeSet::new();
@@ -53,7 +71,16 @@ fn targets(list: &str) -> Result<Vec<Target>, Failure> {
 
 /// Asks for the passwords that the hosts need, if somebody can answer.
 pub async fn examine(list: &str, context: &Context) -> Result<HostExamination, Failure> {
-    let targets = targets(list)?;
+    let recipes: Vec<Recipe> = recipes(Path::new(".")).into_iter().filter_map(|listed| listed.recipe.ok()).collect();
+    examine_targets(&targets(list)?, &recipes, context).await
+}
+
+/// The same with findings about only these recipes.
+pub async fn examine_targets(
+    targets: &[Target],
+    recipes: &[Recipe],
+    context: &Context,
+) -> Result<HostExamination, Failure> {
     let config = std::env::var_os(SSH_CONFIG).filter(|path| !path.is_empty()).map(Into::into);
     let client = Client::new(Settings { config, ..Settings::new(&context.paths.runtime) })?;
     context.reporter.detail("logging in to the hosts");
@@ -72,9 +99,8 @@ pub async fn examine(list: &str, context: &Context) -> Result<HostExamination, F
         sudo_password = Some(password);
     }
 
-    let recipes: Vec<Recipe> = recipes(Path::new(".")).into_iter().filter_map(|listed| listed.recipe.ok()).collect();
     let logins = targets.iter().zip(sessions).zip(roots);
-    let hosts = join_all(logins.map(|((target, own), root)| examine_host(target, own, root, &recipes))).await;
+    let hosts = join_all(logins.map(|((target, own), root)| examine_host(target, own, root, recipes))).await;
     Ok(HostExamination { hosts, login_password: client.password(), sudo_password })
 }
 
@@ -100,22 +126,32 @@ async fn as_root(sessions: &[Login], password: Option<&Redacted<String>>) -> Vec
 async fn examine_host(target: &Target, own: Login, root: Login, recipes: &[Recipe]) -> ExaminedHost {
     let mut findings =
         vec![root.as_ref().map_or_else(findings::of_refusal, |_| Finding::good("log-in", "works, with root's rights"))];
-    let mut is_free = false;
+    let (mut is_free, mut has_firewall) = (false, false);
     if let Ok(session) = root.as_ref().or(own.as_ref()) {
         match Box::pin(read(session)).await {
             Ok(answer) => {
                 findings.extend(answer.findings(recipes));
                 is_free = root.is_ok() && !answer.is_member();
+                has_firewall = answer.has_firewall();
             }
             Err(error) => findings.push(findings::of_refusal(&error)),
         }
     }
-    let verdict = findings.iter().map(|finding| finding.verdict).fold(Verdict::Good, Verdict::max);
-    ExaminedHost { host: target.to_string(), verdict, findings, is_free }
+    // Not as root, since the name of the log-in is among them.
+    let listing = match &own {
+        Ok(session) => Box::pin(run(session, include_str!("accounts.sh"))).await.unwrap_or_default(),
+        Err(_) => String::new(),
+    };
+    let accounts = Accounts::parse(&listing);
+    ExaminedHost { is_free, accounts, has_firewall, ..ExaminedHost::new(target.to_string(), findings) }
 }
 
 async fn read(session: &Session) -> Result<Answer, SshError> {
     let script = muster_cloudinit::host::script(include_str!("read.sh")) + &host_facts::script();
+    Ok(Answer::parse(&run(session, &script).await?))
+}
+
+async fn run(session: &Session, script: &str) -> Result<String, SshError> {
     let late = |_| SshError::new(session.target(), Problem::Failed, "no answer within a minute");
-    Ok(Answer::parse(&tokio::time::timeout(TIMEOUT, session.run(&script)).await.map_err(late)??.text()?))
+    tokio::time::timeout(TIMEOUT, session.run(script)).await.map_err(late)??.text()
 }

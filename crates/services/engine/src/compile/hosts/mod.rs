@@ -104,6 +104,14 @@ impl Compiled {
         self.spec.group_of(node).is_some_and(GroupSpec::has_host_names).then_some(NameConflict { message, hint })
     }
 
+    /// The groups that the host of a node is in, if it is from an inventory of Ansible.
+    pub fn inventory_groups(&self, node: &NodeName) -> Vec<String> {
+        let mut hosts = self.groups.values().flat_map(|group| group.names.iter().zip(&group.host_values));
+        let values = hosts.find(|(name, _)| name.as_ref() == Some(node)).map(|(_, values)| &values.inventory);
+        let names = values.and_then(|values| values.get_attr("group_names").ok()?.try_iter().ok());
+        names.into_iter().flatten().map(|name| name.to_string()).collect()
+    }
+
     /// Gives a node the host of a spare. Its old host becomes a spare.
     pub fn move_node(&mut self, node: &NodeName, spare: &ListedHost) {
         let mut hosts = self.reading.hosts.clone();

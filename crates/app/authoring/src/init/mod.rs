@@ -1,35 +1,40 @@
 //! Writes a first cluster file, with further options as comments.
 
+mod hosts;
+mod users;
+
 use std::fmt::Write as _;
 use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::file::read::{ReadOptions, folder};
-use muster_engine::compile::Source;
 use muster_recipe::Recipe;
-use muster_spec::LATEST_EDITION;
 use muster_types::ClusterName;
 
+pub use self::hosts::{ExistingHosts, write_for_hosts};
+use crate::new_file::NewFile;
 use crate::recipe::content::value;
 
-/// Checks the text before it is written. `count` is the number of worker nodes.
-pub fn write(
-    name: &ClusterName,
-    recipe: Option<&Recipe>,
-    count: u32,
-    output: &Path,
-    context: &Context,
-) -> Result<(), Failure> {
-    let text = file(name, recipe, count)?;
-    let source = Source { path: output.display().to_string(), text: text.clone().into_bytes(), folder: folder(output) };
-    context.compile_source(source, &ReadOptions::default())?;
-    let whole = std::path::absolute(output)?;
-    if let Some(parent) = whole.parent() {
-        fs_err::create_dir_all(parent)?;
+/// What the user has chosen, besides the machines.
+#[derive(Clone, Copy)]
+pub struct FirstFile<'a> {
+    pub name: &'a ClusterName,
+    pub recipe: Option<&'a Recipe>,
+    pub output: &'a Path,
+}
+
+/// For machines that a provider creates. `count` is the number of worker nodes.
+pub fn write(first: FirstFile<'_>, count: u32, context: &Context) -> Result<(), Failure> {
+    first.save(&file(first.name, first.recipe, count)?, context)
+}
+
+impl FirstFile<'_> {
+    /// Checks the text before it is written.
+    fn save(self, text: &str, context: &Context) -> Result<(), Failure> {
+        let file = NewFile::new(text);
+        file.check(self.output, context)?;
+        file.write(self.output, 0o644)
     }
-    muster_stdx::write_atomic(&whole, text.as_bytes(), 0o644)?;
-    Ok(())
 }
 
 /// The folder's name, converted to a valid cluster name.
@@ -42,12 +47,15 @@ pub fn default_name(folder: &Path) -> Result<String, Failure> {
     Ok(if ClusterName::new(name).is_ok() { name.to_owned() } else { "demo".to_owned() })
 }
 
-fn file(name: &ClusterName, recipe: Option<&Recipe>, count: u32) -> Result<String, Failure> {
-    let mut text = format!(
+fn heading(name: &ClusterName) -> String {
+    format!(
         "# muster plan     show what would be created\n# muster up       create it; run it again after each edit\n# muster status   show the state of all nodes\n\
-         # muster down     remove it, and check that nothing is left\ncluster: {name}\n\
-         edition: {LATEST_EDITION} # what you remove from this file is removed from the nodes\n"
-    );
+         # muster down     remove it, and check that nothing is left\ncluster: {name}\n"
+    )
+}
+
+fn file(name: &ClusterName, recipe: Option<&Recipe>, count: u32) -> Result<String, Failure> {
+    let mut text = heading(name);
     let vars = recipe.map(variables).unwrap_or_default();
     if !vars.is_empty() {
         text += "\n# Variables of the recipe, with their defaults.\n# vars:\n";
