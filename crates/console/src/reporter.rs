@@ -45,6 +45,7 @@ impl Reporter for Printer {
                 self.plan(plan, has_question);
                 self.usual_duration(usually);
             }
+            Report::OnHosts(nodes) => self.set_on_hosts(nodes),
             Report::RunEnded { end, operation } => {
                 let printed = match operation {
                     Some(operation) => operation_summary(end, operation, self),
@@ -94,15 +95,15 @@ impl Printer {
         if has_question || plan.is_empty() || plan.actions().iter().any(is_notable) {
             return self.note(plan.to_string().trim_end());
         }
-        self.note(&format!("{}: {}", plan.cluster(), plan.summary()));
+        self.note(&format!("{}: {}", plan.cluster(), plan.counts()));
         for cloud in plan.clouds() {
             self.note(&cloud.to_string());
         }
         for image in plan.images() {
             self.note(&format!("image {image} will be built first"));
         }
-        for change in plan.changes() {
-            self.note(&change.to_string());
+        for (_, change) in plan.folded_changes() {
+            self.note(&change);
         }
         for port in plan.open_ports() {
             self.note(&format!("without a login: {port}"));

@@ -265,7 +265,7 @@ mod plans {
         assert_eq!((&finding["node"], &finding["level"]), (&Value::from("web-1"), &Value::from("configuration")));
         assert_eq!(finding["steps"], serde_json::json!(["write_files[/etc/app]"]), "{drift}");
         let plan = sandbox.muster(&["plan", "-o", "mend.plan"]).success();
-        assert!(plan.stdout.contains("write_files[/etc/app]"), "{plan}");
+        assert!(plan.stdout.contains("restores /etc/app"), "{plan}");
         let path = sandbox.work().join("mend.plan");
         let mode = std::os::unix::fs::PermissionsExt::mode(&fs_err::metadata(&path).unwrap().permissions());
         assert_eq!(mode & 0o777, 0o600);

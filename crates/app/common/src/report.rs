@@ -9,7 +9,7 @@ use muster_api::Event;
 use muster_doc::{Diagnostic, SourceMap};
 use muster_engine::NodeOperation;
 use muster_plan::Plan;
-use muster_types::Redacted;
+use muster_types::{NodeName, Redacted};
 use tokio::sync::mpsc;
 
 use crate::error::Failure;
@@ -41,6 +41,8 @@ pub enum Report<'a> {
     Diagnostics { diagnostics: &'a [Diagnostic], sources: &'a SourceMap },
     /// The plan that is about to be confirmed or carried out, and the time that it usually takes.
     Planned { plan: &'a Plan, has_question: bool, usually: Option<Duration> },
+    /// The nodes of the next run that are on existing hosts, which are added and released instead of created and removed.
+    OnHosts(&'a [NodeName]),
     /// A run has ended. `operation` is `None` if it has applied a plan.
     RunEnded { end: &'a RunEnd, operation: Option<NodeOperation> },
 }
@@ -48,7 +50,10 @@ pub enum Report<'a> {
 impl Report<'_> {
     /// Whether only people need it; programs get the same from results and events.
     pub fn is_detail(self) -> bool {
-        matches!(self, Self::Detail(_) | Self::Advice(_) | Self::Progress { .. } | Self::Planned { .. })
+        matches!(
+            self,
+            Self::Detail(_) | Self::Advice(_) | Self::Progress { .. } | Self::Planned { .. } | Self::OnHosts(_)
+        )
     }
 }
 

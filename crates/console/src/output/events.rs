@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use crate::output::changes::Changes;
 use crate::output::live::Live;
 use crate::output::printer::{Tone, one_line};
-use crate::output::{Format, Printer};
+use crate::output::{Format, Printer, UNFOLDED_NODES_MAX};
 
 /// Interval for updating times in the live display; events are shown immediately.
 const TICK: Duration = Duration::from_millis(200);
@@ -170,9 +170,13 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
                 let news = progress.take(&event.body);
                 match &mut live {
                     Some(live) => {
-                        if let Some(text) = permanent_lines(&event.body, printer) {
-                            printer.note(&text);
-                        }
+                        let text = match &event.body {
+                            EventBody::Warning { node: Some(_), .. } if progress.nodes.len() > UNFOLDED_NODES_MAX => {
+                                changes.line(&event.body, &progress, printer)
+                            }
+                            other => permanent_lines(other, printer),
+                        };
+                        print(&Vec::from_iter(text), printer);
                         // Several events at the same time cause a single update.
                         if news && events.is_empty() {
                             live.draw(&progress);
@@ -186,12 +190,13 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
                 }
             }
             _ = tick.tick() => match &mut live {
-                Some(live) => live.draw(&progress),
+                Some(live) => {
+                    print(&changes.folded(&progress, false), printer);
+                    live.draw(&progress);
+                }
                 None if printer.format != Format::JsonLines => {
-                    let lines = changes.waits(&progress, printer);
-                    if !lines.is_empty() {
-                        printer.note(&lines.join("\n"));
-                    }
+                    print(&changes.folded(&progress, false), printer);
+                    print(&changes.waits(&progress, printer), printer);
                 }
                 None => {}
             },
@@ -200,8 +205,15 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
     if let Some(live) = live {
         live.finish();
     }
+    print(&changes.folded(&progress, true), printer);
     progress.usual.save();
     Ok(())
+}
+
+fn print(lines: &[String], printer: &Printer) {
+    if !lines.is_empty() {
+        printer.note(&lines.join("\n"));
+    }
 }
 
 /// Returns messages that stay visible above the live display.

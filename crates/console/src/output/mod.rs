@@ -10,3 +10,6 @@ pub mod printer;
 pub mod table;
 
 pub use printer::{Format, Printer};
+
+/// Runs with more nodes show one line for all nodes with the same state.
+const UNFOLDED_NODES_MAX: usize = 10;

@@ -12,7 +12,7 @@ use muster_types::{NodeName, Phase, fold, fold_names};
 use crate::output::events::tone;
 use crate::output::printer::{Tone, one_line, with_head};
 use crate::output::table::table;
-use crate::output::{Format, Printer};
+use crate::output::{Format, Printer, UNFOLDED_NODES_MAX};
 
 /// Maximum number of log lines to show for a failed node; `muster logs` shows all.
 const LOG_LINES_MAX: usize = 10;
@@ -29,16 +29,13 @@ pub fn summary(end: &RunEnd, printer: &Printer) -> Result<(), Failure> {
         stopped_rollout(end, rollout, printer);
         return Ok(());
     }
-    let removed = match outcome.removed.len() {
-        0 => String::new(),
-        count => format!(", {count} removed"),
-    };
+    let removed = if outcome.removed.is_empty() { String::new() } else { format!(", {}", removed(outcome, printer)) };
     let (ready, total) = (outcome.ready(), outcome.total());
     let mark = if outcome.exit == Exit::Done { Tone::Good } else { Tone::Bad };
     let text =
         format!("{}: {ready} of {total} ready{removed}, in {}", outcome.cluster, duration(outcome.took.as_millis()));
     printer.note(&printer.tone(&text, mark));
-    if let Some(words) = touched(outcome) {
+    if let Some(words) = touched(outcome, printer) {
         printer.note(&words);
     }
     if outcome.exit == Exit::Done && outcome.counts().created == total + outcome.untouched && total > 0 {
@@ -51,6 +48,16 @@ pub fn summary(end: &RunEnd, printer: &Printer) -> Result<(), Failure> {
         printer.hint("run the same command again to continue; nodes that are ready are not changed");
     }
     Ok(())
+}
+
+/// `2 removed, 1 released`: existing hosts are released.
+pub fn removed(outcome: &Outcome, printer: &Printer) -> String {
+    let released = outcome.removed.iter().filter(|node| printer.is_on_host(node)).count();
+    match (outcome.removed.len() - released, released) {
+        (removed, 0) => format!("{removed} removed"),
+        (0, released) => format!("{released} released"),
+        (removed, released) => format!("{removed} removed, {released} released"),
+    }
 }
 
 fn stopped_rollout(end: &RunEnd, rollout: &StoppedRollout, printer: &Printer) {
@@ -115,14 +122,20 @@ pub fn accounts(outcome: &Outcome, printer: &Printer) {
 
 /// `draining`: the word for the nodes that end the run in that phase.
 fn accounts_with(outcome: &Outcome, draining: &str, printer: &Printer) {
-    if !outcome.nodes.is_empty() {
+    let word =
+        |phase: Phase| printer.data_tone(if phase == Phase::Draining { draining } else { phase.as_str() }, tone(phase));
+    let is_large = outcome.nodes.len() > UNFOLDED_NODES_MAX;
+    if is_large {
+        let rows = alike(&outcome.nodes, |node| (node.phase, &node.reason)).into_iter().map(|same| {
+            let longest = same.iter().map(|node| node.took).max().unwrap_or_default();
+            vec![names(&same), word(same[0].phase), duration(longest.as_millis()), same[0].reason.clone()]
+        });
+        printer.line(&table(printer, &["NODES", "PHASE", "TOOK", "WHY"], rows));
+    } else if !outcome.nodes.is_empty() {
         let rows = outcome.nodes.iter().map(|node| {
             vec![
                 node.name.to_string(),
-                printer.data_tone(
-                    if node.phase == Phase::Draining { draining } else { node.phase.as_str() },
-                    tone(node.phase),
-                ),
+                word(node.phase),
                 node.addresses.first().map(ToString::to_string).unwrap_or_default(),
                 duration(node.took.as_millis()),
                 node.reason.clone(),
@@ -131,29 +144,65 @@ fn accounts_with(outcome: &Outcome, draining: &str, printer: &Printer) {
         printer.line(&table(printer, &["NODE", "PHASE", "ADDRESS", "TOOK", "WHY"], rows));
     }
     // Repeats the warnings, which may have scrolled away, or may not be in the file that the result goes to.
-    for warning in &outcome.warnings {
-        printer.line(&format!("{} {}", printer.data_tone("warning:", Tone::Bad), one_line(warning)));
+    for warning in folded_warnings(outcome) {
+        printer.line(&format!("{} {}", printer.data_tone("warning:", Tone::Bad), one_line(&warning)));
     }
-    for node in outcome.nodes.iter().filter(|node| node.phase == Phase::Failed) {
-        failed(node, printer);
+    let own = |node: &NodeOutcome| (!is_large).then(|| node.name.clone());
+    for same in alike(&outcome.nodes, |node| (node.phase, &node.step, &node.reason, own(node))) {
+        if same[0].phase == Phase::Failed {
+            failed(&same, printer);
+        }
     }
     for leftover in &outcome.leftovers {
         printer.note(&format!("{} {}", printer.tone("not removed:", Tone::Bad), one_line(leftover)));
     }
 }
 
+/// The items with equal keys, in the order in which the keys first appear.
+fn alike<'a, T, K: PartialEq>(items: &'a [T], key: impl Fn(&'a T) -> K) -> Vec<Vec<&'a T>> {
+    let mut groups: Vec<Vec<&T>> = Vec::new();
+    for item in items {
+        match groups.iter_mut().find(|group| key(group[0]) == key(item)) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+fn names(nodes: &[&NodeOutcome]) -> String {
+    fold_names(nodes.iter().map(|node| node.name.as_str()))
+}
+
+/// The warning of a node begins with its name.
+fn folded_warnings(outcome: &Outcome) -> Vec<String> {
+    let is_node = |name: &str| outcome.nodes.iter().any(|node| node.name.as_str() == name);
+    let parts = outcome.warnings.iter().map(|warning| match warning.split_once(": ") {
+        Some((node, text)) if is_node(node) => (Some(node), text),
+        _ => (None, warning.as_str()),
+    });
+    let parts: Vec<(Option<&str>, &str)> = parts.collect();
+    let line = |same: Vec<&(Option<&str>, &str)>| match same[0] {
+        (Some(_), text) => format!("{}: {text}", fold_names(same.iter().filter_map(|(node, _)| *node))),
+        (None, text) => (*text).to_owned(),
+    };
+    alike(&parts, |(node, text)| (node.is_some(), *text)).into_iter().map(line).collect()
+}
+
 /// `changed 3 of 7 nodes: 2 new; 1 configured: its configuration refers to web-3, which is new`
-fn touched(outcome: &Outcome) -> Option<String> {
+fn touched(outcome: &Outcome, printer: &Printer) -> Option<String> {
     let counts = outcome.counts();
     let all = outcome.total() + outcome.removed.len() + outcome.untouched;
     if counts.touched() == 0 || counts.touched() == counts.created && counts.created == all {
         return None;
     }
+    let released = outcome.removed.iter().filter(|node| printer.is_on_host(node)).count().min(counts.removed);
     let parts = [
         (counts.created, "new"),
         (counts.started, "started"),
         (counts.replaced, "replaced"),
-        (counts.removed, "removed"),
+        (counts.removed - released, "removed"),
+        (released, "released"),
         (counts.taken_back, "created and removed again"),
         (counts.failed, "failed"),
         (counts.configured, "configured"),
@@ -169,9 +218,16 @@ fn touched(outcome: &Outcome) -> Option<String> {
     Some(format!("changed {} of {all} nodes: {}", counts.touched(), words.join("; ")))
 }
 
-fn failed(node: &NodeOutcome, printer: &Printer) {
+/// Shows the log of the first of these nodes.
+fn failed(same: &[&NodeOutcome], printer: &Printer) {
+    let node = same[0];
     let step = node.step.as_ref().map(|step| format!(", {step}")).unwrap_or_default();
-    printer.note(&format!("\n{} {}{step}: {}", printer.tone("failed:", Tone::Bad), node.name, one_line(&node.reason)));
+    printer.note(&format!(
+        "\n{} {}{step}: {}",
+        printer.tone("failed:", Tone::Bad),
+        names(same),
+        one_line(&node.reason)
+    ));
     for line in &node.log[node.log.len().saturating_sub(LOG_LINES_MAX)..] {
         printer.note(&with_head("    ", line));
     }

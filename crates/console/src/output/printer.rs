@@ -2,9 +2,10 @@
 //! interpret them; only `raw`, `raw_error` and `data` write bytes unchanged.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, IsTerminal as _, Write as _};
-use std::sync::{LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use muster_api::WindowSize;
 use muster_app::document::{Document, VERSION, Version};
@@ -12,7 +13,8 @@ use muster_app::env::{ERROR_DOCUMENT, UPLOAD_ROOT};
 use muster_app::error::{ErrorReport, Failure};
 use muster_app::exit::ExitStatus;
 use muster_doc::{Diagnostic, SourceMap};
-use muster_types::{Lines, OneLine, is_obeyed_by_terminals};
+use muster_types::{Lines, NodeName, OneLine, Phase, is_obeyed_by_terminals};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -46,6 +48,8 @@ pub struct Printer {
     /// The folder that contains the files of a remote client. It is removed from paths, so that the client's users see
     /// their own paths.
     upload_root: Option<String>,
+    /// The nodes of the current run that are on existing hosts. Clones share it.
+    on_hosts: Arc<Mutex<BTreeSet<NodeName>>>,
 }
 
 /// The document that any command prints when it fails, except for mistakes in a file: those are printed as by `validate`.
@@ -90,6 +94,25 @@ impl Printer {
             live,
             width: terminal_size().0,
             upload_root: std::env::var(UPLOAD_ROOT).ok(),
+            on_hosts: Arc::default(),
+        }
+    }
+
+    pub(crate) fn set_on_hosts(&self, nodes: &[NodeName]) {
+        *self.on_hosts.lock() = nodes.iter().cloned().collect();
+    }
+
+    pub(crate) fn is_on_host(&self, node: &NodeName) -> bool {
+        self.on_hosts.lock().contains(node)
+    }
+
+    /// An existing host is neither created, booted nor removed when it joins or leaves.
+    pub(crate) fn phase_word(&self, node: &NodeName, phase: Phase) -> &'static str {
+        match phase {
+            Phase::Creating if self.is_on_host(node) => "adding",
+            Phase::Booting if self.is_on_host(node) => "starting",
+            Phase::Removing if self.is_on_host(node) => "releasing",
+            _ => phase.as_str(),
         }
     }
 

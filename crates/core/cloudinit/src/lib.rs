@@ -17,6 +17,7 @@ mod message;
 mod read;
 pub mod scripted;
 mod step;
+mod summary;
 mod userdata;
 mod withheld;
 
@@ -58,5 +59,6 @@ pub use merge_applied::with_past;
 pub use message::expand_message;
 pub use read::plain_path;
 pub use step::{Class, Step, StepHash, StepId, items};
+pub use summary::Edit;
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
 pub use withheld::{Barred, Withheld};

@@ -64,6 +64,12 @@ pub struct Action {
     /// The existing host that it gets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// The name of its existing host, for people.
+    #[serde(skip)]
+    pub host_name: Option<String>,
+    /// What the steps do, for people; empty if that is unknown.
+    #[serde(skip)]
+    pub effects: Vec<String>,
     /// Whether this removes a surplus machine: the node itself has another action.
     pub extra: bool,
     /// Nothing is done now: the node is configured again after nodes that its configuration refers to were added, removed
@@ -110,6 +116,8 @@ impl Action {
             machine: None,
             provider: None,
             host: None,
+            host_name: None,
+            effects: Vec::new(),
             extra: false,
             follows: false,
             is_left_out: false,
@@ -235,6 +243,22 @@ impl Plan {
     pub fn with_hosts(mut self, hosts: &BTreeMap<NodeName, String>) -> Self {
         for action in self.actions.iter_mut().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace)) {
             action.host = hosts.get(&action.node).cloned();
+        }
+        self
+    }
+
+    /// Tells people which nodes are on existing hosts. It changes neither the JSON form nor the hash.
+    pub fn with_host_names(mut self, host_of: impl Fn(&Action) -> Option<String>) -> Self {
+        for action in &mut self.actions {
+            action.host_name = host_of(action);
+        }
+        self
+    }
+
+    /// The same for what the steps of each node do.
+    pub fn with_effects(mut self, mut effects: BTreeMap<NodeName, Vec<String>>) -> Self {
+        for action in self.actions.iter_mut().filter(|action| !action.extra) {
+            action.effects = effects.remove(&action.node).unwrap_or_default();
         }
         self
     }

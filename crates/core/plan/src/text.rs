@@ -1,11 +1,20 @@
 //! Formats the plan for the terminal.
 
+use std::collections::BTreeMap;
 use std::fmt;
+
+use muster_types::{NodeName, fold, fold_names};
 
 use crate::{Action, CloudSummary, OpenPort, Plan, ResourceChange, ResourceVerb, Summary, Verb};
 
 /// How many steps a line lists by name; the rest are only counted.
 const STEPS_SHOWN_MAX: usize = 4;
+/// The same for the phrases that say what they do.
+const EFFECTS_SHOWN_MAX: usize = 6;
+/// Up to this many nodes that lose their machines for the same reason get a line each, with the machine.
+const LOSSES_SHOWN_MAX: usize = 3;
+/// Longer node sets do not widen the lines of other nodes.
+const NAME_WIDTH_MAX: usize = 24;
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,7 +51,7 @@ impl Plan {
                 n => write!(f, "Nothing to do: all {n} nodes of cluster {} match the file.", self.cluster()),
             };
         }
-        write!(f, "Plan for cluster {} on {}: {}", self.cluster(), self.provider(), self.summary())?;
+        write!(f, "Plan for cluster {} on {}: {}", self.cluster(), self.provider(), self.counts())?;
         match self.changes().len() {
             0 => writeln!(f, ".")?,
             1 => writeln!(f, "; 1 other change.")?,
@@ -54,13 +63,15 @@ impl Plan {
         for image in self.images() {
             write!(f, "\n  *   image {image} is not built yet and will be built first")?;
         }
-        let width = shown().map(|action| action.node.as_str().len()).max().unwrap_or(0);
-        for action in shown() {
-            write!(f, "\n  {:<3} {:<width$}  ", mark(action.verb), action.node)?;
-            line(f, action)?;
+        let lines: Vec<(Verb, String, String)> =
+            equal_actions(shown()).iter().map(|same| (same[0].verb, nodes_of(same), line(same))).collect();
+        let widths = lines.iter().map(|(_, nodes, _)| nodes.len());
+        let width = widths.filter(|width| *width <= NAME_WIDTH_MAX).max().unwrap_or(0);
+        for (verb, nodes, text) in &lines {
+            write!(f, "\n  {:<3} {nodes:<width$}  {text}", mark(*verb))?;
         }
-        for change in self.changes() {
-            let mark = match change.verb {
+        for (verb, change) in self.folded_changes() {
+            let mark = match verb {
                 ResourceVerb::Add => '+',
                 ResourceVerb::Update => '~',
                 ResourceVerb::Remove => '-',
@@ -69,18 +80,44 @@ impl Plan {
         }
         self.rollouts().iter().try_for_each(|rollout| write!(f, "\n  *   {rollout}"))
     }
+
+    /// `add 2, configure 1`.
+    pub fn counts(&self) -> String {
+        let words = ["create", "add", "start", "configure", "replace", "remove", "release", "keep"];
+        let counts = words.map(|word| (word, self.actions().iter().filter(|action| verb(action) == word).count()));
+        let counts: Vec<String> =
+            counts.iter().filter(|(_, count)| *count > 0).map(|(word, count)| format!("{word} {count}")).collect();
+        if counts.is_empty() { "nothing".to_owned() } else { counts.join(", ") }
+    }
+
+    /// A line for each change of a resource; the same change on several nodes has one line.
+    pub fn folded_changes(&self) -> Vec<(ResourceVerb, String)> {
+        let groups = grouped(self.changes(), |change| (change.node.is_some(), change.protected, change.text("")));
+        let line = |same: Vec<&ResourceChange>| {
+            let nodes: Vec<NodeName> = same.iter().filter_map(|change| change.node.clone()).collect();
+            (same[0].verb, same[0].text(&fold(&nodes)))
+        };
+        groups.into_iter().map(line).collect()
+    }
 }
 
 impl fmt::Display for ResourceChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let node = self.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-        write!(f, "{}{node}: {}", self.title(), self.reason)?;
-        match &self.node {
-            Some(node) if self.protected => write!(f, " (needs `--allow-destroy={node}`)"),
-            _ if self.irreversible => write!(f, " (cannot be reverted)"),
-            _ if self.risk.is_none() => Ok(()),
-            _ => write!(f, " ({})", self.risk.describe()),
-        }
+        f.write_str(&self.text(self.node.as_ref().map_or("", NodeName::as_str)))
+    }
+}
+
+impl ResourceChange {
+    /// `nodes` stands for its node, if it has one.
+    fn text(&self, nodes: &str) -> String {
+        let place = if self.node.is_some() { format!(" on {nodes}") } else { String::new() };
+        let remark = match &self.node {
+            Some(_) if self.protected => format!(" (needs `--allow-destroy={}`)", for_shell(nodes)),
+            _ if self.irreversible => " (cannot be reverted)".to_owned(),
+            _ if self.risk.is_none() => String::new(),
+            _ => format!(" ({})", self.risk.describe()),
+        };
+        format!("{}{place}: {}{remark}", self.title(), self.reason)
     }
 }
 
@@ -121,28 +158,76 @@ fn mark(verb: Verb) -> &'static str {
     }
 }
 
-fn line(f: &mut fmt::Formatter<'_>, action: &Action) -> fmt::Result {
-    write!(f, "{}: {}", action.verb.as_str(), action.reason)?;
+/// An existing host is neither created nor removed.
+fn verb(action: &Action) -> &'static str {
+    match action.verb {
+        Verb::Create if action.host_name.is_some() => "add",
+        Verb::Remove if action.host_name.is_some() => "release",
+        verb @ (Verb::Keep | Verb::Create | Verb::Start | Verb::Configure | Verb::Replace | Verb::Remove) => {
+            verb.as_str()
+        }
+    }
+}
+
+/// The items with equal keys, in the order in which the keys first appear.
+fn grouped<'a, T, K: Ord>(items: impl IntoIterator<Item = &'a T>, key: impl Fn(&T) -> K) -> Vec<Vec<&'a T>> {
+    let mut positions = BTreeMap::new();
+    let mut groups: Vec<Vec<&T>> = Vec::new();
+    for item in items {
+        let position = *positions.entry(key(item)).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+/// The actions that share a line.
+fn equal_actions<'a>(actions: impl Iterator<Item = &'a Action>) -> Vec<Vec<&'a Action>> {
+    let key = |action: &Action| {
+        let work = (action.steps.clone(), action.effects.clone(), action.failing.is_empty(), action.spared.clone());
+        let order = (action.needs.clone(), action.waits_for.clone(), action.provider.clone());
+        (verb(action), action.reason.clone(), action.protected, action.extra, work, order)
+    };
+    let mut lines = Vec::new();
+    for same in grouped(actions, key) {
+        if same[0].extra || same[0].verb.is_destructive() && same.len() <= LOSSES_SHOWN_MAX {
+            lines.extend(same.into_iter().map(|action| vec![action]));
+        } else {
+            lines.push(same);
+        }
+    }
+    lines
+}
+
+fn nodes_of(actions: &[&Action]) -> String {
+    fold_names(actions.iter().map(|action| action.node.as_str()))
+}
+
+/// Shells expand brackets.
+fn for_shell(nodes: &str) -> String {
+    if nodes.contains('[') { format!("'{nodes}'") } else { nodes.to_owned() }
+}
+
+/// `same`: at least one action; they differ only in their nodes, machines and hosts.
+fn line(same: &[&Action]) -> String {
+    let action = same[0];
     let mut notes = Vec::new();
-    if let (true, Some(machine)) = (action.verb.is_destructive(), &action.machine) {
+    if let ([_], true, None, Some(machine)) = (same, action.verb.is_destructive(), &action.host_name, &action.machine) {
         notes.push(format!("machine {machine}"));
     }
     if let Some(provider) = &action.provider {
         notes.push(format!("on {provider}"));
     }
-    notes.extend(action.host.iter().map(|host| format!("host {host}")));
+    notes.extend(hosts(same));
     if !action.needs.is_empty() {
         notes.push(format!("after {}", join(&action.needs)));
     }
     if !action.waits_for.is_empty() {
         notes.push(format!("waits for the address of {}", join(&action.waits_for)));
     }
-    if !action.steps.is_empty() {
-        let shown = &action.steps[..action.steps.len().min(STEPS_SHOWN_MAX)];
-        let rest = action.steps.len() - shown.len();
-        let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
-        notes.push(format!("runs {}{more}", shown.join(", ")));
-    }
+    notes.extend(work(action));
     if !action.failing.is_empty() && action.verb == Verb::Configure {
         notes.push("runs its reloads again".to_owned());
     }
@@ -150,10 +235,38 @@ fn line(f: &mut fmt::Formatter<'_>, action: &Action) -> fmt::Result {
         notes.push(format!("keeps its machine, although {reason}"));
     }
     if action.protected {
-        let done = if action.verb == Verb::Remove { "is removed" } else { "gets a new machine" };
-        notes.push(format!("it holds data: it {done} only with `--allow-destroy={}`", action.node));
+        let done = match (action.verb, &action.host_name) {
+            (Verb::Remove, Some(_)) => "is released",
+            (Verb::Remove, None) => "is removed",
+            _ => "gets a new machine",
+        };
+        notes.push(format!("it holds data: it {done} only with `--allow-destroy={}`", for_shell(&nodes_of(same))));
     }
-    if notes.is_empty() { Ok(()) } else { write!(f, " ({})", notes.join("; ")) }
+    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join("; ")) };
+    format!("{}: {}{notes}", verb(action), action.reason)
+}
+
+/// The hosts whose names are not those of their nodes.
+fn hosts(same: &[&Action]) -> Option<String> {
+    let names = same.iter().filter_map(|action| {
+        action.host_name.as_deref().or(action.host.as_deref()).filter(|host| *host != action.node.as_str())
+    });
+    let names: Vec<&str> = names.collect();
+    match names[..] {
+        [] => None,
+        [host] => Some(format!("host {host}")),
+        _ => Some(format!("hosts {}", fold_names(names))),
+    }
+}
+
+fn work(action: &Action) -> Option<String> {
+    if action.effects.is_empty() {
+        return (!action.steps.is_empty()).then(|| format!("runs {}", join(&action.steps)));
+    }
+    let shown = &action.effects[..action.effects.len().min(EFFECTS_SHOWN_MAX)];
+    let rest = action.effects.len() - shown.len();
+    let more = if rest > 0 { format!("; and {rest} more") } else { String::new() };
+    Some(format!("{}{more}", shown.join("; ")))
 }
 
 fn join(names: &[impl fmt::Display]) -> String {

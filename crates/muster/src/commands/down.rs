@@ -9,7 +9,7 @@ use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
-use muster_console::output::outcome::summary;
+use muster_console::output::outcome::{removed, summary};
 use muster_operations::lifecycle::down::{DownRequest, Removal, down, preview};
 use muster_plan::Plan;
 use muster_remote::upload::SentSecrets;
@@ -81,7 +81,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         Removal::Forgotten(_) if printer.is_text() => {}
         Removal::Removed { outcome, left } if printer.is_text() => {
             let took = muster_app::units::duration(outcome.took.as_millis());
-            printer.note(&format!("{}: {} removed, {left} is left, in {took}", outcome.cluster, outcome.removed.len()));
+            printer.note(&format!("{}: {}, {left} is left, in {took}", outcome.cluster, removed(&outcome, printer)));
         }
         Removal::Removed { outcome, .. } | Removal::Incomplete(outcome) | Removal::Forgotten(outcome) => {
             summary(&RunEnd::new(outcome, status), printer)?;

@@ -18,6 +18,12 @@ const REPLACEMENTS: &[Replacement] = &[
     Replacement { page: "README", released: "cargo run --locked --", today: "muster" },
     // The page shows the answers of its nodes in order, while they arrive in any.
     Replacement { page: "README", released: "head -1 /etc/hello\n", today: "head -1 /etc/hello | sort\n" },
+    // Equal actions share a line.
+    Replacement {
+        page: "first-cluster",
+        released: "web-1  create: new in the file\n  +   web-2  create: new in the file\n  +   web-3  create: new in the file\n",
+        today: "web-[1-3]  create: new in the file\n",
+    },
     // Gossip may doubt a replaced node until its next probe.
     Replacement { page: "trouble", released: "```sh\nmuster drift\n", today: "```sh until\nmuster drift\n" },
 ];

@@ -171,3 +171,29 @@ fn only_new_nodes_are_named_after_their_hosts() {
     assert_eq!(apply("node_names: hosts", "a1, a3"), "web-1 - web-2");
     lab.muster("down --yes").success();
 }
+
+#[test]
+fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
+    const WARNING: &str = "no backup covers group/pages";
+    let lab = Lab::new(3);
+    let describe = |hosts: &str, keys: &str| {
+        let data = "keep: false, files: { /srv/pages: { folder: true } }, data: { pages: { paths: /srv/pages } }";
+        lab.describe(&format!("hosts: [{hosts}], {data}, {keys}"));
+    };
+    describe("a1, a2, a3", "");
+    let new = ["on ssh: add 3", "web-[1-3]  add: new in the file (hosts a[1-3])", WARNING];
+    assert_says(&lab.muster("plan").success(), &new);
+    let first = lab.muster("up --yes").success();
+    assert_says(&first, &["web-1  adding", WARNING]);
+    assert!(!first.stderr.contains("creating") && !first.stderr.contains("booting"), "{first}");
+
+    describe("a1, a2", "users: { bob: { sudo: 'ALL=(ALL) ALL' } }");
+    let edit = ["release 1", "(hosts a[1-2]; adds user bob, with sudo)", "web-3      release: ", "(host a3", WARNING];
+    assert_says(&lab.muster("plan").success(), &edit);
+    let actions = lab.muster("plan --json").success().json()["actions"].clone();
+    assert_eq!((&actions[0]["steps"][0], &actions[2]["verb"]), (&"users[bob]".into(), &"remove".into()));
+    let second = lab.muster("up --yes --allow-destroy a3").success();
+    assert_says(&second, &["web-3  releasing", "2 of 2 ready, 1 released", "1 known warning still applies"]);
+    assert!(!second.stderr.contains(WARNING), "{second}");
+    assert_says(&lab.muster("down --yes").success(), &["lab: 2 released"]);
+}

@@ -246,6 +246,7 @@ impl Engine {
             together: Vec::new(),
             survey_findings: decisions.findings,
             warnings: previews.warnings().into_iter().chain(self.unreachable_hosts(&desired, &observation)).collect(),
+            lasting_warnings: Vec::new(),
             previews,
             plan,
             orders: Vec::new(),

@@ -10,6 +10,7 @@ mod execution;
 mod fixed_networks;
 mod goals;
 mod guards;
+mod known_warnings;
 pub mod node_operations;
 pub mod plan_file;
 mod planning;

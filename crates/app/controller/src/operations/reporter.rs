@@ -60,8 +60,8 @@ impl Reporter for EventReporter {
                 let new = event(EventKind::Plan, plan.to_string().trim_end());
                 self.runner.add(OperationEvent { plan: serde_json::from_str(&document).ok(), ..new });
             }
-            // The command returns the outcome as its result.
-            Report::RunEnded { .. } => {}
+            // The command returns the outcome as its result, and clients get the phases themselves.
+            Report::RunEnded { .. } | Report::OnHosts(_) => {}
         }
     }
 

@@ -4,6 +4,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::interrupt::Interrupt;
 use muster_app::question::{Question, QuestionKind};
+use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened};
@@ -69,6 +70,10 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
         && let Some(hosts) = opened.hosts(context)
     {
         hosts.ask_password(&[], listed).await?;
+    }
+    if let Some(ClusterRecord { reading, .. }) = &record {
+        let on_hosts: Vec<_> = reading.hosts.keys().filter(|node| reading.host_of(node).is_some()).cloned().collect();
+        context.reporter.report(Report::OnHosts(&on_hosts));
     }
     let interrupt = context.reporter.resumable(&format!("muster down {name}"))?;
     let mut remains = Vec::new();

@@ -33,7 +33,7 @@ fn a_plan_runs_only_the_test_and_an_unknown_result_runs_no_command() {
     lab.ask("echo 'test -e /tmp/mark' >/tmp/test");
     lab.up_with(keys).success();
     assert_eq!(lab.ask("stat -c %U /tmp/mark; rm /tmp/mark"), "nobody");
-    assert_says(&lab.muster("plan"), &["ensure[mark]"]);
+    assert_says(&lab.muster("plan"), &["ensures mark"]);
 
     lab.ask("echo 'kill $$' >/tmp/test");
     lab.up_with(keys).exits(1);

@@ -7,6 +7,7 @@ pub(crate) mod moves;
 pub(crate) mod overrides;
 pub(crate) mod prepared;
 pub(crate) mod removal;
+pub(crate) mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -49,6 +49,7 @@ pub struct Prepared {
     pub(crate) together: Vec<Together>,
     pub(crate) survey_findings: Vec<(NodeName, Finding)>,
     pub(crate) warnings: Vec<String>,
+    pub(crate) lasting_warnings: Vec<String>,
     /// Of nodes that it changes, if their recipes list systems.
     pub(crate) systems: BTreeMap<NodeName, System>,
     /// Generation of the lease under which the plan was made. While it is held, no other process changes the cluster.
@@ -74,6 +75,11 @@ impl Prepared {
     /// What the user should know about the plan.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// The same for warnings that are about the cluster, and would be alike for any edit.
+    pub fn lasting_warnings(&self) -> &[String] {
+        &self.lasting_warnings
     }
 
     /// Adds entries whose orders the caller holds.

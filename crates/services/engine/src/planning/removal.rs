@@ -1,6 +1,7 @@
 //! Plans the removal of a whole cluster: the plan towards no nodes.
 
 use muster_plan::{Action, Plan, Policy};
+use muster_store::Reading;
 use muster_types::{ClusterName, Generation};
 
 use crate::inspect::observe::{Observation, observe};
@@ -61,6 +62,7 @@ impl Engine {
             actions.push(Action { reason: reason.to_owned(), protected: false, ..action.clone() });
         }
         let plan = Plan::of_removal(cluster.clone(), providers, actions);
+        let plan = planning::wording::with_host_names(plan, &Reading::default(), &observation);
 
         let desired = applied.map(|applied| planning::recorded_nodes(applied, &observation)).unwrap_or_default();
         let inputs = RemovalInputs { config, observation: &observation, plan: &plan, is_preview, desired: &desired };

@@ -27,8 +27,8 @@ use muster_api::Condition;
 use muster_plan::ResourceChange;
 
 use crate::inspect::systems;
-use crate::planning::moves;
 use crate::planning::prepared::Prepared;
+use crate::planning::{moves, wording};
 use crate::{DesiredState, Engine, EngineError};
 use kind::Kind;
 use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs};
@@ -73,7 +73,7 @@ impl Engine {
         mut prepared: Prepared,
     ) -> Result<Prepared, EngineError> {
         prepared.systems = systems::observe(&self.config, &prepared).await;
-        prepared.warnings.extend(systems::check_plan(&prepared)?);
+        prepared.lasting_warnings = systems::check_plan(&prepared)?;
 
         prepared.warnings.extend(moves::hints(desired_state, &prepared));
         let mut changes = prepared.moves.changes(&prepared);
@@ -84,6 +84,7 @@ impl Engine {
             changes.extend(planned.changes);
             clouds.extend(planned.clouds);
             prepared.warnings.extend(planned.warnings);
+            prepared.lasting_warnings.extend(planned.lasting_warnings);
             prepared.orders.extend(planned.orders);
         }
 
@@ -93,12 +94,10 @@ impl Engine {
 
         let kept = configuration::kept_after(&self.config, &prepared, &changes);
         let known = configuration::kept_now(&self.config, &prepared.replies);
-        prepared.plan = prepared
-            .plan
-            .with_changes(changes)
-            .with_clouds(clouds)
-            .with_kept(kept, &known)
-            .with_hosts(&desired_state.reading().hosts);
+        let (effects, reading) = (wording::effects(self, desired_state, &prepared), desired_state.reading());
+        let plan = prepared.plan.with_changes(changes).with_clouds(clouds).with_kept(kept, &known);
+        let plan = plan.with_hosts(&reading.hosts).with_effects(effects);
+        prepared.plan = wording::with_host_names(plan, &reading, &prepared.observation);
         Ok(prepared)
     }
 }

@@ -73,6 +73,8 @@ pub(super) struct PlanInputs<'a> {
 pub(super) struct ResourcePlan {
     pub(super) changes: Vec<ResourceChange>,
     pub(super) warnings: Vec<String>,
+    /// See `Prepared::lasting_warnings`.
+    pub(super) lasting_warnings: Vec<String>,
     pub(super) clouds: Vec<CloudSummary>,
     /// `None` for a kind whose entries the steps of nodes carry out.
     pub(super) orders: Option<Box<dyn Orders>>,

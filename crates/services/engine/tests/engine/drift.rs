@@ -54,10 +54,7 @@ async fn all_levels_are_reported_and_only_what_drifted_is_repaired() {
     assert_eq!(reported["web-5"], (Level::Health, "port 80: connection refused".to_owned()));
     assert_eq!(world.agents.asked_to_apply(), before, "it only looks");
     let plan = world.plan(&cluster()).await.to_string();
-    assert!(
-        plan.contains("configure: its configuration was changed on the node (runs write_files[/etc/motd])"),
-        "{plan}"
-    );
+    assert!(plan.contains("configure: its configuration was changed on the node (restores /etc/motd)"), "{plan}");
     let outcome = world.up(&cluster()).await;
     let counts = outcome.counts();
     assert_eq!((outcome.exit, counts.created, counts.started), (Exit::Done, 1, 1));

@@ -67,7 +67,7 @@ async fn the_plan_says_where_nodes_are() {
     let world = World::on_two_providers();
     let plan = world.plan(&cluster()).await.to_string();
     assert!(plan.starts_with("Plan for cluster demo on fake, other: create 3."), "{plan}");
-    assert!(plan.contains("web-1  create: new in the file (on other; after db)"), "{plan}");
+    assert!(plan.contains("web-[1-2]  create: new in the file (on other; after db)"), "{plan}");
 }
 
 #[tokio::test]

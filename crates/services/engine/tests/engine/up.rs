@@ -72,6 +72,18 @@ async fn a_change_touches_only_the_nodes_it_concerns() {
 }
 
 #[tokio::test]
+async fn the_plan_for_one_edit_of_200_equal_nodes_has_at_most_ten_lines() {
+    let (world, desired_state) = (World::new(), TestDesiredState::new(vec![TestGroup::new("web", 200)]));
+    assert_eq!(world.up(&desired_state).await.exit, Exit::Done);
+    let plan = world.plan(&desired_state.with(|groups| groups[0].motd = "good day")).await;
+
+    let text = plan.to_string();
+    assert!(text.lines().count() <= 10, "{text}");
+    assert!(text.contains("web-[1-200]  configure: its configuration changed (changes /etc/motd)"), "{text}");
+    assert_eq!(plan.actions().iter().filter(|action| action.steps == ["write_files[/etc/motd]"]).count(), 200);
+}
+
+#[tokio::test]
 async fn a_changed_command_and_a_changed_machine_mean_replacement() {
     let (world, desired_state) = (World::new(), two_groups());
     world.up(&desired_state).await;

@@ -22,12 +22,12 @@ use crate::remove::remove_unrecorded_folder;
 use crate::resources;
 use crate::resources::resource::{Execution, PlanInputs, ResourcePlan, Stage};
 use crate::run::content::Content;
-use crate::run::fixed_networks;
 use crate::run::guards::Findings;
 use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
+use crate::run::{fixed_networks, known_warnings};
 use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
 use crate::state::{backlog, outdated, rollback};
 
@@ -136,6 +136,7 @@ impl<'a> FileGoal<'a> {
             let error = owner.error(&opened.name);
             context.reporter.problem(&error.to_string(), &error.hint());
         }
+        known_warnings::show(prepared.lasting_warnings(), is_preview, &opened.name, context);
         for warning in prepared.warnings() {
             context.reporter.warning(warning);
         }
@@ -258,6 +259,7 @@ impl FilePlan<'_> {
         resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
 
         let closings = prepared.defer_closings();
+        let (warnings, changes_nodes) = (prepared.lasting_warnings().to_vec(), !prepared.keeps_all_nodes());
         let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
         let result = runner.up(compiled, prepared, Some((&handover.last.nodes, &handover))).await;
         if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
@@ -297,6 +299,9 @@ impl FilePlan<'_> {
                     .reporter
                     .warning("no firewall rule was removed, because nodes may still use their former addresses");
             }
+        }
+        if result == VersionResult::Succeeded && context.reporter.wants_details() {
+            known_warnings::record(&warnings, changes_nodes, &opened.name, context)?;
         }
         Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }

@@ -25,7 +25,7 @@ struct Preparations(Vec<NodeName>);
 pub(super) fn plan(inputs: PlanInputs<'_>, record: &BackupRecord) -> ResourcePlan {
     let (prepared, policy) = (inputs.prepared, &inputs.engine.config.policy);
     let target = inputs.desired_state.backup_target();
-    let mut plan = ResourcePlan { warnings: uncovered(prepared, target.as_ref()), ..ResourcePlan::default() };
+    let mut plan = ResourcePlan { lasting_warnings: uncovered(prepared, target.as_ref()), ..ResourcePlan::default() };
 
     let mut nodes = Vec::new();
     for node in prepared.desired.iter().filter(|node| policy.asks_for(&node.name)) {

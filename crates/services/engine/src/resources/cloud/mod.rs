@@ -32,7 +32,7 @@ impl Resource for Cloud {
     fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let CloudPlan { changes, summaries, orders, warnings } =
             plan::plan(&inputs.engine.config, inputs.prepared, seen)?;
-        Ok(ResourcePlan { changes, warnings, clouds: summaries, orders: Some(Box::new(orders)) })
+        Ok(ResourcePlan { warnings, clouds: summaries, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {

@@ -1,0 +1,42 @@
+//! Adds to a plan what only its text shows: the names of hosts, and what the steps of each node do.
+
+use std::collections::BTreeMap;
+
+use muster_cloudinit::Edit;
+use muster_plan::{Action, Plan, Verb};
+use muster_store::Reading;
+use muster_types::NodeName;
+
+use crate::inspect::observe::Observation;
+use crate::report::file_changes::Comparison;
+use crate::{DesiredState, Engine, Prepared};
+
+/// For the nodes that keep their machines.
+pub(crate) fn effects(
+    engine: &Engine,
+    desired_state: &dyn DesiredState,
+    prepared: &Prepared,
+) -> BTreeMap<NodeName, Vec<String>> {
+    let is_edit = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.steps.is_empty();
+    let edited: Vec<&Action> = prepared.plan.actions().iter().filter(is_edit).collect();
+    if edited.is_empty() {
+        return BTreeMap::new();
+    }
+
+    let comparison = Comparison::new(engine, desired_state, prepared);
+    let of_node = |action: &Action| {
+        let (applied, wanted) = (comparison.applied(&action.node, action.verb), comparison.render(&action.node, 0)?);
+        let phrases = Edit { applied: &applied, wanted: &wanted, running: &action.steps }.summary();
+        Some((action.node.clone(), phrases.iter().map(|phrase| comparison.cleaned(phrase)).collect()))
+    };
+    edited.into_iter().filter_map(of_node).collect()
+}
+
+/// The hosts of nodes that leave are only in the record.
+pub(crate) fn with_host_names(plan: Plan, file: &Reading, observation: &Observation) -> Plan {
+    let recorded = observation.cluster.as_ref().map(|cluster| &cluster.reading);
+    plan.with_host_names(|action| {
+        let reading = if action.verb == Verb::Remove { recorded? } else { file };
+        reading.host_of(&action.node).map(str::to_owned)
+    })
+}
