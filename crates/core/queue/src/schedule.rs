@@ -190,18 +190,3 @@ impl FromStr for Overlap {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_wrong_zone_is_named_as_the_mistake() {
-        let error = |text| Schedule::new(text, Overlap::Skip).unwrap_err().to_string();
-        assert!(error("0 8 * * 1-5 PST").starts_with("`PST` is not a known time zone"));
-        assert!(error("@daily Europe/Nowhere").starts_with("`Europe/Nowhere` is not a known time zone"));
-        for text in ["0 25 * * * UTC", "0 0 8 * * 1", "0 8 * PST"] {
-            assert!(error(text).contains("is not a valid schedule"), "{text}");
-        }
-    }
-}

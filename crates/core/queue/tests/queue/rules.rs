@@ -417,3 +417,13 @@ fn a_higher_priority_is_before_others() {
     };
     assert_eq!((ahead(low), ahead(high)), (1, 0));
 }
+
+#[test]
+fn a_wrong_zone_is_named_as_the_mistake() {
+    let error = |text| Schedule::new(text, Overlap::Skip).unwrap_err().to_string();
+    assert!(error("0 8 * * 1-5 PST").starts_with("`PST` is not a known time zone"));
+    assert!(error("@daily Europe/Nowhere").starts_with("`Europe/Nowhere` is not a known time zone"));
+    for text in ["0 25 * * * UTC", "0 0 8 * * 1", "0 8 * PST"] {
+        assert!(error(text).contains("is not a valid schedule"), "{text}");
+    }
+}
