@@ -2,7 +2,7 @@
 
 use muster_testkit::{Running, Sandbox, SshHosts, wait_for};
 
-use crate::lab::PATIENCE;
+use crate::lab::{Lab, PATIENCE, assert_says};
 
 fn file(hosts: &SshHosts, listed: &str) -> String {
     format!(
@@ -76,4 +76,124 @@ fn hosts_behind_a_jump_host_become_nodes() {
     assert_eq!(hosts.run("b2", "ls /var/lib | grep muster; pgrep -a muster; true"), "");
     let connections = || hosts.run("gate", "pgrep -u plain; true");
     wait_for("the end of the connection to the jump host", PATIENCE, || connections().is_empty().then_some(()));
+}
+
+#[test]
+fn commands_take_the_names_of_hosts_and_groups() {
+    let lab = Lab::new(3);
+    let config = fs_err::read_to_string(lab.hosts.config()).unwrap();
+    fs_err::write(lab.hosts.config(), format!("Host web-1\n  HostName 10.91.0.12\n{config}")).unwrap();
+    lab.sandbox.write("hosts.ini", "core.example.org ansible_host=a1\n");
+    lab.describe("hosts: [a3, { inventory: hosts.ini }, web-1]");
+    lab.muster("up --yes").success();
+
+    for (name, host) in [("a3", "a3"), ("core", "a1"), ("core.example.org", "a1"), ("web!a3!web-3", "a1")] {
+        assert_eq!(lab.muster(&format!("exec {name} -- hostname")).success().stdout.trim_end(), host, "{name}");
+    }
+    let hidden = lab.muster("exec web-1 -- hostname").success();
+    assert_eq!(hidden.stdout, "a3\n");
+    assert_says(&hidden, &["warning: `web-1` means the node of that name", "for that host, write `web-3`"]);
+    assert_says(&lab.muster("status").success(), &["HOST", "core.example.org"]);
+    assert_eq!(lab.muster("explain web-1 --json").success().json()["host"], "a3");
+    assert_says(&lab.muster("explain core").success(), &["web-2: ready", "host: core.example.org"]);
+    assert_says(&lab.muster("gossip info a3").success(), &["web-1 (muster"]);
+    assert_eq!(lab.muster("gossip members core --json").success().json()["members"][0]["name"], "web-2");
+    assert_says(&lab.muster("audit --node web-1").success(), &["exec a3"]);
+    lab.muster("logs core.example.org").success();
+    lab.muster("plan --limit a3").success();
+    for line in ["node rm web --yes", "node replace web --yes", "up --yes --allow-destroy web", "up --replace web"] {
+        assert_says(&lab.muster(line).exits(64), &["`web` is a group", "`@web`"]);
+    }
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn a_first_file_has_the_roles_and_users_of_the_hosts() {
+    let mut lab = Lab::new(3);
+    lab.sandbox = lab.sandbox.with_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
+    let login = lab.muster("exec --hosts a1 -- id -un").success().stdout.split_whitespace().last().unwrap().to_owned();
+    lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob");
+    lab.hosts.run("a2", "useradd -u 4101 ann; useradd -u 4103 bob; useradd -u 4104 -s /usr/sbin/nologin app");
+    let written = |file: &str| {
+        lab.muster(&format!("fmt --check {file}")).success();
+        fs_err::read_to_string(lab.sandbox.work().join(file)).unwrap()
+    };
+
+    let done = lab.muster("init --name lab --hosts a[1-3] --recipe slurm -o slurm.yaml").success();
+    assert_says(&done, &["the user bob is left out, since its ids differ: 4102:4102 on a1, 4103:4103 on a2"]);
+    let text = written("slurm.yaml");
+    for part in [
+        "\nedition: 2027 ",
+        "\nnode_names: hosts ",
+        "\n    - { name: ann, uid: 4101, gid: 4101 }\n",
+        "  head:\n    recipe: slurm/head\n    hosts: [a1]\n  compute:\n    recipe: slurm/compute\n    hosts: [\"a[2-3]\"]\n",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains(&format!("name: {login},")) && !text.contains("name: app"), "{text}");
+    lab.muster("init --hosts a3 --recipe slurm -o one/cluster.yaml").success();
+    assert!(written("one/cluster.yaml").contains("recipe: [slurm/head, slurm/compute]\n    hosts: [a3]\n"));
+
+    lab.sandbox.write("roles.ini", "[compute]\na1\n[head]\na2\n");
+    lab.muster("init --inventory roles.ini --recipe slurm -o roles.yaml").success();
+    assert!(written("roles.yaml").contains("slurm/head\n    hosts: { inventory: roles.ini, group: head }"));
+    lab.sandbox.write("flat.ini", "big ansible_host=a3\na1\na2\n");
+    lab.muster("init --inventory flat.ini --recipe slurm -o flat.yaml").success();
+    assert!(written("flat.yaml").contains("slurm/compute\n    hosts: { inventory: flat.ini, group: \"all,!big\" }"));
+
+    assert_says(&lab.muster("init --hosts a1,a2:1").exits(69), &["cannot read a2:1", "nothing was written"]);
+    lab.muster("init --name lab --inventory flat.ini").success();
+    assert!(written("cluster.yaml").contains("#     ann: { uid: 4101 }\n"));
+    lab.muster("up --yes").success();
+    assert_says(&lab.muster("exec * -- hostname").success(), &["big  a3", "a1   a1"]);
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn only_new_nodes_are_named_after_their_hosts() {
+    let lab = Lab::new(3);
+    let apply = |top: &str, hosts: &str| {
+        lab.describe_with(top, "", &format!("hosts: [{hosts}], files: {{ /etc/node: '{{{{ node.name }}}}' }}"));
+        lab.muster("up --yes").success();
+        ["a1", "a2", "a3"].map(|host| lab.hosts.run(host, "cat /etc/node 2>/dev/null || printf -")).join(" ")
+    };
+    assert_eq!(apply("", "a1"), "web-1 - -");
+    assert_eq!(apply("node_names: hosts", "a2, a1"), "web-1 a2 -");
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("status").success();
+
+    // A new cluster would have a node `a1`, but this one has none.
+    let backup = "node_names: hosts\nsecrets: { vault: { command: echo secret } }\nbackup: { to: 'node://a1/srv/b', password: vault }";
+    lab.describe_with(backup, "", "hosts: [a2, a1]");
+    assert_says(&lab.muster("plan").exits(65), &["the file puts the backups on a1", "give a1 `node: web-1`"]);
+
+    assert_eq!(apply("", "10.91.0.12, a1, a3"), "web-1 a2 web-2");
+    assert_eq!(apply("node_names: hosts", "a1, a3"), "web-1 - web-2");
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
+    const WARNING: &str = "no backup covers group/pages";
+    let lab = Lab::new(3);
+    let describe = |hosts: &str, keys: &str| {
+        let data = "keep: false, files: { /srv/pages: { folder: true } }, data: { pages: { paths: /srv/pages } }";
+        lab.describe(&format!("hosts: [{hosts}], {data}, {keys}"));
+    };
+    describe("a1, a2, a3", "");
+    let new = ["on ssh: add 3", "web-[1-3]  add: new in the file (hosts a[1-3])", WARNING];
+    assert_says(&lab.muster("plan").success(), &new);
+    let first = lab.muster("up --yes").success();
+    assert_says(&first, &["web-1  adding", WARNING]);
+    assert!(!first.stderr.contains("creating") && !first.stderr.contains("booting"), "{first}");
+
+    describe("a1, a2", "users: { bob: { sudo: 'ALL=(ALL) ALL' } }");
+    let edit = ["release 1", "(hosts a[1-2]; adds user bob, with sudo)", "web-3      release: ", "(host a3", WARNING];
+    assert_says(&lab.muster("plan").success(), &edit);
+    let actions = lab.muster("plan --json").success().json()["actions"].clone();
+    assert_eq!((&actions[0]["steps"][0], &actions[2]["verb"]), (&"users[bob]".into(), &"remove".into()));
+    let second = lab.muster("up --yes --allow-destroy a3").success();
+    assert_says(&second, &["web-3  releasing", "2 of 2 ready, 1 released", "1 known warning still applies"]);
+    assert!(!second.stderr.contains(WARNING), "{second}");
+    assert_says(&lab.muster("down --yes").success(), &["lab: 2 released"]);
 }

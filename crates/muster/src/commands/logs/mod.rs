@@ -47,7 +47,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Inspect(4)),
+    section: Some(Section::Daily(6)),
     documents: &[&[DocumentType::of::<LogLine>("logs")], journal::DOCUMENTS],
     execution: |args| match args.node.as_ref().filter(|_| args.journal) {
         Some(nodes) => journal::execution(nodes),
@@ -61,8 +61,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     if args.journal {
         return Box::pin(journal::run(node.clone(), args, context)).await;
     }
-    let node =
-        &node.parse::<NodeName>().map_err(|error| Failure::usage(error, "name one node; `--journal` takes several"))?;
+    // The name of a host may have dots.
+    for part in node.split('.') {
+        NodeName::new(part).map_err(|error| Failure::usage(error, "name one node; `--journal` takes several"))?;
+    }
     let opened = context.open(None).await?;
     if args.console {
         return show_console(&args, node, &opened, context).await;
@@ -96,7 +98,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 
 async fn show_console(
     args: &Args,
-    node: &NodeName,
+    node: &str,
     opened: &Opened,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
