@@ -112,7 +112,8 @@ await test(async (browser) => {
   await request(ben, { GPUs: 1 });
   await see(ben, /Invalid generic resource|Requested node configuration/);
   await request(ben, { Hours: 5 });
-  await see(ben, "PartitionTimeLimit");
+  // Slurm gives either reason, depending on which of its schedulers has seen the job.
+  await see(ben, /as it was requested: Partition(TimeLimit|Config)/);
   await eventually("the waiting job is cancelled", async () => (await jobsOf("ben")) === "");
   await on("head-1", `runuser -u ben -- sh -c 'echo "echo broken profile; exit 3" > ~/.bash_profile'`);
   await request(ben, {});
