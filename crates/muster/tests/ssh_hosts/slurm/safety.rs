@@ -66,8 +66,8 @@ fn gets_a_temporary_folder(campus: &Campus) {
 
 fn ends_with_a_power_cut(campus: &Campus) {
     let (head, compute) = (campus.lab.hosts.host(HEAD), campus.lab.hosts.host(COMPUTE));
-    // The controller saves its state within five seconds.
-    let save = "sleep 7; sync";
+    // A controller that stops saves its state.
+    let save = "systemctl restart slurmctld; sync";
     let job = campus.start_job("", "sleep 1d");
     campus.root(HEAD, save);
     campus.root(COMPUTE, "sync");
