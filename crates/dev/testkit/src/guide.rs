@@ -134,6 +134,11 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
             }
             ["sh", "example"] | ["expect"] | ["expect", "unordered"] => continue,
             [language] if SHOWN.contains(language) => continue,
+            ["yaml", file] if let Some(file) = file.strip_prefix("append=") => {
+                let text = fs_err::read_to_string(sandbox.work().join(file)).expect("an earlier block has written it");
+                sandbox.write(file, &(text + &block.text));
+                continue;
+            }
             [language, file] if *language == "yaml" || file.starts_with("file=") => {
                 sandbox.write(file.trim_start_matches("file="), &block.text);
                 continue;
@@ -253,8 +258,10 @@ mod tests {
     #[test]
     fn all_guides_show_what_they_expect() {
         let mut compared = 0;
-        for entry in fs_err::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/guides")).unwrap() {
-            let page = fs_err::read_to_string(entry.unwrap().path()).unwrap();
+        let entries = |folder| fs_err::read_dir(format!("{}/../../../docs/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let paths = entries("guides").chain(entries("guides/lab")).map(|entry| entry.unwrap().path());
+        for path in paths.filter(|path| path.is_file()) {
+            let page = fs_err::read_to_string(path).unwrap();
             let blocks = blocks(&page);
             for (at, command) in blocks.iter().enumerate().filter(|(_, block)| block.info.first() == Some(&"sh")) {
                 compared += expectation(command, &blocks[at + 1..]).lines.lines().count();

@@ -89,8 +89,12 @@ impl Sandbox {
     }
 
     pub fn with_variable(mut self, name: &'static str, value: String) -> Self {
-        self.variables.push((name, value));
+        self.set_variable(name, value);
         self
+    }
+
+    pub fn set_variable(&mut self, name: &'static str, value: String) {
+        self.variables.push((name, value));
     }
 
     pub fn program(&self) -> &Path {

@@ -2,6 +2,7 @@
 
 mod guards;
 mod guide;
+mod lab_guides;
 mod moves;
 mod own_host;
 mod recovery;

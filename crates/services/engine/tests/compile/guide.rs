@@ -55,8 +55,9 @@ fn the_whole_example_does_what_is_said() {
 #[test]
 fn cluster_files_of_the_guides_are_right() {
     let mut count = 0;
-    for guide in fs_err::read_dir(Path::new(DOCUMENTS).join("guides")).unwrap() {
-        let path = guide.unwrap().path();
+    let entries = |folder: &str| fs_err::read_dir(Path::new(DOCUMENTS).join(folder)).unwrap();
+    let paths = entries("guides").chain(entries("guides/lab")).map(|entry| entry.unwrap().path());
+    for path in paths.filter(|path| path.is_file()) {
         let files = blocks(path.to_str().unwrap()).into_iter().map(|(_, text)| text);
         // Files and folders that the commands of a guide create do not exist here.
         // Bare metal and plug-ins need their real providers, with which their own tests check the guides.

@@ -24,7 +24,10 @@ pub(super) struct Person {
 
 impl Site {
     pub(super) fn new(count: u8) -> Self {
-        let hosts = SshHosts::used(count, &crate::program());
+        Self::on(SshHosts::used(count, &crate::program()), count)
+    }
+
+    pub(super) fn on(hosts: SshHosts, count: u8) -> Self {
         Self { _inside: hosts.enter(), hosts, count }
     }
 

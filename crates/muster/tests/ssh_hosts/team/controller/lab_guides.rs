@@ -1,0 +1,70 @@
+//! Follows the eight guides in `docs/guides/lab`, one after the other, on hosts with the traits of Ubuntu 24.04.
+
+use muster_testkit::{HttpMock, Imitation, MailServer, SshHosts, guide};
+
+use super::site::{Person, Site};
+use crate::lab::assert_says;
+use crate::systems::SLURM;
+
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/lab");
+
+/// Lets the commands of a page answer questions and give the person's password, as in a terminal.
+fn with_terminal(mut person: Person) -> Person {
+    let (root, program) = (person.laptop.root().display().to_string(), person.laptop.program().display().to_string());
+    let functions = format!(
+        "muster() {{ TERM=dumb NO_COLOR=1 python3 {root}/terminal.py {} {program} \"$@\"; }}\n\
+         ssh() {{ command ssh -F {} -o BatchMode=yes \"$@\"; }}",
+        person.password(),
+        person.ssh_config().display()
+    );
+    person.laptop.write("../terminal.py", include_str!("../../terminal.py"));
+    person.laptop.write("../functions.sh", &functions);
+    person.laptop.set_variable("BASH_ENV", format!("{root}/functions.sh"));
+    person
+}
+
+#[test]
+#[ignore = "soak team"]
+fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
+    let hosts = SshHosts::imitating(Imitation::Ubuntu2404, 4, &[SLURM, "acl,rclone,restic"], &crate::program());
+    let site = Site::on(hosts, 4);
+    let (ann, bob) = (with_terminal(site.person("ann")), site.person("bob"));
+    for host in ["a3", "a4"] {
+        site.hosts.run(host, "useradd -m vault");
+        site.authorize(&ann, host, "vault");
+    }
+    let mail = MailServer::start("10.91.0.1:0");
+    let watcher = HttpMock::start("10.91.0.1:0", |_| (200, Vec::new()));
+    let page = |name: &str| {
+        let text = fs_err::read_to_string(format!("{PAGES}/{name}.md")).unwrap();
+        text.replace("AAAA…", ann.public_key().split(' ').nth(1).unwrap())
+            .replace("smtp://mail.example.org", &mail.url())
+            .replace("https://watch.example.org", &watcher.url())
+            .replace("vault@n4/", &format!("vault@{}/", site.hosts.host("a4").address()))
+    };
+
+    for name in ["hosts", "software", "slurm", "changes", "colleague"] {
+        guide::run(&ann.laptop, &page(name));
+    }
+    let colleague = page("colleague");
+    let of_bob = guide::blocks(&colleague).into_iter().find(|block| block.info == ["sh", "example"]).unwrap();
+    assert_says(&bob.types(&of_bob.text).success(), &["Connected as bob with the role admin"]);
+
+    guide::run(&ann.laptop, &page("alerts"));
+    assert_eq!(mail.wait_mails(1)[0].to, ["admins@example.org"]);
+    guide::run(&ann.laptop, &page("backups"));
+    assert_eq!(site.hosts.run("a1", "find /root/restored -name first-job -exec cat {} + | sort"), "a2\na3\n");
+
+    let (head, earlier) = (site.hosts.host("a1"), mail.mails().len());
+    head.cut_power();
+    let alert = mail.wait_mails(earlier + 1).remove(earlier);
+    assert!(alert.body.contains("n1"), "{alert:?}");
+    let dead_disk = page("dead-disk");
+    let (diagnosis, repair) = dead_disk.split_once("## Install the system").unwrap();
+    guide::run(&ann.laptop, diagnosis);
+
+    head.reinstall();
+    head.accept_host_key();
+    site.admit(&ann, "a1", "sudo");
+    guide::run(&ann.laptop, repair);
+}
