@@ -220,6 +220,7 @@ soak! {
     backup_of_registry: is_restored(&new_sandbox(), "registry", "debian-12");
     backup_of_galera: is_restored(&new_sandbox(), "galera", "debian-12");
     backup_of_gluster: is_restored(&new_sandbox(), "gluster", "debian-12");
+    backup_of_galaxy: is_restored(&new_sandbox(), "galaxy", "debian-12");
     backup_of_slurm: is_restored(&new_sandbox(), "slurm", "debian-12");
 }
 

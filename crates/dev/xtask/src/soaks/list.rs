@@ -154,7 +154,7 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on all recipes but \
-               `slurm`, the sequences of edits of all known failures, and sequences that set, change and remove \
+               `slurm`, `jupyterhub` and `apptainer`, the sequences of edits of all known failures, and sequences that set, change and remove \
                every setting. It passes if all violations are known failures.",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS, &["crates/app/authoring", "recipes"]],
         work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(2)),
@@ -178,8 +178,9 @@ pub const SOAKS: &[Soak] = &[
         what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: \
                scaling under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. \
                Also builds an image with software from PyPI, an archive and another apt repository, and recovers \
-               Swarm and Kubernetes from the loss of their majority. Backs up, loses and restores five recipes.",
-        sources: &[PROGRAM, SANDBOX, RECIPES],
+               Swarm and Kubernetes from the loss of their majority. Backs up, loses and restores six recipes. Uses \
+               notebooks in Chromium, and runs a job in a container.",
+        sources: &[PROGRAM, SANDBOX, RECIPES, &["web/test"]],
         work: Work::Tests(Tests::new(
             "--workspace --test recipes",
             &["catalogue::", "backup_scenario::", "tools::", "administration::gislab_", "--skip", "debian_13"],
@@ -257,7 +258,7 @@ pub const SOAKS: &[Soak] = &[
         name: "data-backups",
         what: "Backs up data on used hosts with restic: to a disk, SFTP, MinIO and another node. Data goes missing, shrinks and \
                is replaced; dumps fail; targets vanish, fill up, are locked and damaged. Backups and restores are killed. A \
-               lab with Slurm loses all hosts and its state, and has to return with its files and jobs.",
+               lab with Slurm loses all hosts and its state, and has to return with its files and jobs. So does the example site.",
         sources: &[PROGRAM, HOSTS, RECIPES, &["crates/core/backup", "crates/services/backup-runner"]],
         work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["data_backups::"]).at_once(3)),
     },
@@ -265,8 +266,8 @@ pub const SOAKS: &[Soak] = &[
         name: "team",
         what: "Two people with laptops of their own follow the guide for a small team on used hosts: they share a controller, get one \
                mail for a dead host, one leaves, and the other recovers the controller after a reinstallation. Also kills moves in \
-               both directions, and reboots, updates and removes the controller's host.",
-        sources: &[PROGRAM, HOSTS, &["docs/guides/small-team.md"]],
+               both directions, and reboots, updates and removes the controller's host. Follows the eight guides of a lab.",
+        sources: &[PROGRAM, HOSTS, RECIPES, &["docs/guides/small-team.md", "docs/guides/lab"]],
         work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["team::"]).at_once(3)),
     },
     Soak {
