@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
-use muster_store::NodeRecord;
+use muster_store::{NodeRecord, Reading};
 use muster_types::{Candidate, ClusterName, GroupName, NodeName, NodeSet, NodeSetError, split_cluster};
 
 use crate::context::Context;
@@ -110,6 +110,30 @@ impl Known<'_> {
             return Err(Failure::usage("no node selected", format!("`muster status {cluster}` lists them")));
         }
         Ok(names.into_iter().filter_map(|name| NodeName::new(name).ok()).collect())
+    }
+}
+
+impl HostNames {
+    /// Those of the last run, and of a file that may list further hosts.
+    pub async fn read(opened: &Opened, file: Option<&Reading>) -> Result<Self, Failure> {
+        let record = opened.store.cluster(&opened.name).await?;
+        let readings: Vec<&Reading> = record.iter().map(|record| &record.reading).chain(file).collect();
+        Ok(Self::of(&readings))
+    }
+}
+
+impl Opened {
+    /// What people call the existing host of each node that has one.
+    pub async fn host_names(&self) -> Result<BTreeMap<NodeName, String>, Failure> {
+        let reading = self.store.cluster(&self.name).await?.map(|record| record.reading).unwrap_or_default();
+        Ok(reading.hosts.keys().filter_map(|node| Some((node.clone(), reading.host_of(node)?.to_owned()))).collect())
+    }
+
+    /// The name of the node that a user means: see `HostNames::node`.
+    pub async fn node_called(&self, name: &str) -> Result<String, Failure> {
+        let records = self.store.nodes(&self.name).await?;
+        let hosts = HostNames::read(self, None).await?;
+        Ok(hosts.node(name, records.iter().map(|record| &record.name), &*self.reporter))
     }
 }
 

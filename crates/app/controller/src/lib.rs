@@ -19,7 +19,6 @@ mod schedules;
 mod standby;
 mod state_watch;
 mod tasks;
-pub mod viewer;
 mod web_socket;
 mod workers;
 
@@ -46,6 +45,7 @@ use crate::interfaces::Interface;
 use crate::notify::outage::Outage;
 use crate::operations::Examine;
 
+pub use crate::monitoring::viewer;
 pub use crate::notify::target::NotifyOptions;
 
 /// Before a controller that could not start with a shared database tries again.

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use muster_app::error::Failure;
 use muster_app::report::Reporter;
 use muster_spec::short_host_name;
 use muster_store::Reading;
 use muster_types::{Aliases, Candidate, NodeName, NodeSet, Unknown};
-
-use crate::open::Opened;
 
 /// The names of the existing hosts of a cluster.
 #[derive(Debug, Default)]
@@ -39,13 +36,6 @@ impl HostNames {
         Self {
             nodes: found.into_iter().map(|(name, places)| (name, places.into_values().flatten().collect())).collect(),
         }
-    }
-
-    /// Those of the last run, and of a file that may list further hosts.
-    pub async fn read(opened: &Opened, file: Option<&Reading>) -> Result<Self, Failure> {
-        let record = opened.store.cluster(&opened.name).await?;
-        let readings: Vec<&Reading> = record.iter().map(|record| &record.reading).chain(file).collect();
-        Ok(Self::of(&readings))
     }
 
     /// The nodes that a set selects, in natural order.
@@ -93,21 +83,6 @@ impl HostNames {
                 &format!("for that host, write `{other}`"),
             );
         }
-    }
-}
-
-impl Opened {
-    /// What people call the existing host of each node that has one.
-    pub async fn host_names(&self) -> Result<BTreeMap<NodeName, String>, Failure> {
-        let reading = self.store.cluster(&self.name).await?.map(|record| record.reading).unwrap_or_default();
-        Ok(reading.hosts.keys().filter_map(|node| Some((node.clone(), reading.host_of(node)?.to_owned()))).collect())
-    }
-
-    /// The name of the node that a user means: see `HostNames::node`.
-    pub async fn node_called(&self, name: &str) -> Result<String, Failure> {
-        let records = self.store.nodes(&self.name).await?;
-        let hosts = HostNames::read(self, None).await?;
-        Ok(hosts.node(name, records.iter().map(|record| &record.name), &*self.reporter))
     }
 }
 

@@ -6,6 +6,7 @@ mod monitor;
 mod sample;
 mod series;
 mod tasks;
+pub mod viewer;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
