@@ -258,7 +258,8 @@ mod tests {
     #[test]
     fn all_guides_show_what_they_expect() {
         let mut compared = 0;
-        let entries = |folder| fs_err::read_dir(format!("{}/../../../docs/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let entries =
+            |folder| fs_err::read_dir(format!("{}/../../../docs/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap();
         let paths = entries("guides").chain(entries("guides/lab")).map(|entry| entry.unwrap().path());
         for path in paths.filter(|path| path.is_file()) {
             let page = fs_err::read_to_string(path).unwrap();
