@@ -192,8 +192,6 @@ pub(crate) fn check(groups: &[GroupSpec], out: &mut Findings) {
 mod tests {
     use muster_doc::SourceMap;
 
-    use super::*;
-
     /// The nodes of all hosts. `before`: pairs such as `web-1=n1`.
     fn names(file: &str, before: &str) -> String {
         let text = format!("cluster: lab\n{file}");

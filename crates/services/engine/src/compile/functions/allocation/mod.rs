@@ -26,7 +26,11 @@ fn allocate_names(entries: Vec<Value>, reserved: Vec<String>) -> Result<Value, T
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the template engine passes keyword arguments by value")]
-fn allocate_groups(state: &mut TemplateState, users: Vec<Value>, options: Kwargs) -> Result<Value, TemplateError> {
+fn allocate_groups(
+    state: &mut TemplateState<'_, '_>,
+    users: Vec<Value>,
+    options: Kwargs,
+) -> Result<Value, TemplateError> {
     let found: Value = options.get("found")?;
     let mut request = Request::default();
     for user in users {
