@@ -6,6 +6,7 @@ import json
 import os
 from typing import Any
 
+from ansible import constants
 from ansible.plugins.callback import CallbackBase
 
 
@@ -17,6 +18,7 @@ class CallbackModule(CallbackBase):  # type: ignore[misc]
     def __init__(self) -> None:
         super().__init__()
         self.listing: dict[str, list[Any]] = {"sources": [], "groups": [], "hosts": []}
+        self.listing["plugins"] = constants.INVENTORY_ENABLED
 
     def v2_runner_on_ok(self, result: Any) -> None:
         host = dict(result._result["msg"], name=result._host.get_name())

@@ -20,7 +20,7 @@ use super::inventory::{Connection, Inventory, SSH_PORT};
 use super::project::{Project, missing_ansible};
 
 /// The collection `muster.agent`. Ansible finds it on Python's path, so the user's own paths for plugins stay as they are.
-const PLUGINS: [(&str, &str); 6] = [
+const PLUGINS: [(&str, &str); 7] = [
     (
         "ansible_collections/muster/agent/galaxy.yml",
         // Newer versions of Ansible require all of these keys.
@@ -31,6 +31,7 @@ const PLUGINS: [(&str, &str); 6] = [
     ),
     ("ansible_collections/muster/agent/plugins/callback/hosts.py", include_str!("hosts.py")),
     ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("plugin.py")),
+    ("ansible_collections/muster/agent/plugins/inventory/node_names.py", include_str!("node_names.py")),
     ("muster_connection.py", include_str!("connection.py")),
     ("muster_mitogen.py", include_str!("with_mitogen.py")),
     ("ansible_collections/muster/agent/plugins/callback/results.py", include_str!("results.py")),
@@ -93,6 +94,11 @@ impl Play {
         let project = Project::read(self.ansible(folder)?, folder, &self.options, inventory).await?;
         if project.is_unrelated {
             warn("no host of your inventory has the address and port of a node, so the nodes have their own names");
+        }
+        for (node, host) in project.renamed().into_iter().filter(|(node, _)| project.has_host(node)) {
+            warn(&format!(
+                "in the playbook, {node} is another host of your inventory; the node {node} is {host} there"
+            ));
         }
         let mut child = self.command(inventory, &project, folder)?.spawn().map_err(|error| missing_ansible(&error))?;
         let status = loop {
@@ -167,6 +173,14 @@ impl Play {
         command.args(project.sources().iter().map(|source| format!("--inventory={source}"))).args(&self.options);
         if !project.nodes.is_empty() {
             command.arg("--inventory").arg(folder.join("additions.json"));
+        }
+        let mut renamed = project.renamed();
+        renamed.retain(|node, _| !project.has_host(node));
+        if !renamed.is_empty() {
+            write(folder, &[("node-names", &serde_json::json!(renamed).to_string())], 0o600)?;
+            command.arg("--inventory").arg(folder.join("node-names"));
+            command
+                .env("ANSIBLE_INVENTORY_ENABLED", format!("muster.agent.node_names,{}", project.plugins().join(",")));
         }
         command.arg(format!("--limit=@{}", folder.join("limit").display())).arg(&self.playbook);
         if self.collects_results {

@@ -24,6 +24,8 @@ struct Listing {
     sources: Vec<String>,
     groups: BTreeSet<String>,
     hosts: Vec<ListedHost>,
+    /// The inventory plugins that the user's settings enable.
+    plugins: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -103,6 +105,16 @@ impl<'a> Project<'a> {
 
     pub(super) fn has_host(&self, name: &str) -> bool {
         self.listing.hosts.iter().any(|host| host.name == name)
+    }
+
+    /// The hosts that have other names than their nodes, by the names of these.
+    pub(super) fn renamed(&self) -> BTreeMap<&str, &str> {
+        let pairs = self.nodes.iter().map(|(host, node)| (node.name.as_str(), host.as_str()));
+        pairs.filter(|(node, _)| self.nodes.get(*node).is_none_or(|found| found.name.as_str() != *node)).collect()
+    }
+
+    pub(super) fn plugins(&self) -> &[String] {
+        &self.listing.plugins
     }
 
     /// The files that the options do not name already.
