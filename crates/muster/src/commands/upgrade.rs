@@ -8,6 +8,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file;
 use muster_console::context::CommandContext;
+use muster_operations::upgrade::preview::{UpgradePreview, preview};
 use muster_operations::upgrade::upgrade;
 use muster_plan::Batch;
 use muster_remote::upload::SentSecrets;
@@ -21,9 +22,9 @@ use crate::options::DrainOptions;
 /// at the first failure and leaves the other nodes unchanged. Older agents work with a newer program, so the update is not
 /// urgent. On existing hosts, only the agent is restarted: the machine keeps running. Highly available services are
 /// stopped in an orderly way and moved before the agent of their node restarts. A controller that is reached by SSH gets this
-/// program first.
+/// program first. Afterwards, `muster up` applies the changes of the built-in recipes.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster upgrade\n  muster upgrade demo --batch 10%")]
+#[command(after_help = "Examples:\n  muster upgrade --dry-run\n  muster upgrade\n  muster upgrade demo --batch 10%")]
 pub(crate) struct Args {
     /// The cluster, by name or by file
     cluster: Option<String>,
@@ -35,20 +36,39 @@ pub(crate) struct Args {
     batch: Batch,
     #[command(flatten)]
     draining: DrainOptions,
+    /// Only list what would be upgraded, and the notes that concern it; without a name, for all clusters
+    #[arg(long, conflicts_with = "file")]
+    dry_run: bool,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(8)),
-    documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("upgrade")]],
-    execution: |args| Execution {
-        secrets: SentSecrets::all_if(args.file.is_some()),
-        host_step: HostStep::Upgrade,
-        ..Execution::new(Route::Change(Permission::Operate))
+    documents: &[&[
+        DocumentType::of::<muster_app::outcome::RunResult<'_>>("upgrade"),
+        DocumentType::of::<UpgradePreview>("upgrade-dry-run"),
+    ]],
+    execution: |args| {
+        let (route, host_step) = if args.dry_run {
+            (Route::Look(Permission::Operate), HostStep::None)
+        } else {
+            (Route::Change(Permission::Operate), HostStep::Upgrade)
+        };
+        Execution { secrets: SentSecrets::all_if(args.file.is_some()), host_step, ..Execution::new(route) }
     },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    if args.dry_run {
+        let preview = Box::pin(preview(args.cluster.as_deref(), context)).await?;
+        if context.printer.is_text() {
+            context.printer.line(&preview.lines().join("\n"));
+        } else {
+            context.printer.json(&preview)?;
+        }
+        return Ok(ExitStatus::DONE);
+    }
+
     let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     upgrade(&cluster, args.batch, args.draining.drain(), context).await
 }

@@ -66,7 +66,10 @@ pub(super) async fn prepare(
             (HostStep::NameNewHosts, _) => introducer.name_unknown(&upload.hosts).await,
             (HostStep::IntroduceHosts, _) => introducer.introduce(&upload.hosts).await,
             (HostStep::Upgrade, RemoteAccess::Ssh(access)) => maintenance::upgrade(access, context).await,
-            (HostStep::Upgrade, _) => maintenance::require_current(client).await,
+            (HostStep::Upgrade, _) => {
+                let hint = "run `muster context add NAME --server ssh://THIS_HOST` here, and repeat the command";
+                maintenance::require_current(client, hint).await
+            }
             (HostStep::Backup | HostStep::AwaitRestart | HostStep::None, _) => Ok(()),
         }
     };

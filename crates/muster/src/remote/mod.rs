@@ -19,6 +19,7 @@ use muster_cluster::controller_dir::ControllerDir;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::terminal_size;
 use muster_remote::contexts::{Contexts, RemoteAccess};
+use muster_remote::hosting::maintenance;
 use muster_remote::upload::{self, Upload};
 use muster_stdx::percent_encode;
 use muster_transport::{ControllerClient, TransportError};
@@ -115,6 +116,8 @@ pub(crate) async fn run(
     };
     if let Some(access) = installation {
         Box::pin(installed::prepare(access, client, execution, &mut upload, context)).await?;
+    } else if execution.host_step == HostStep::Upgrade {
+        Box::pin(check_version(client, *process, context)).await?;
     }
     let witness = installation.as_ref().and_then(|access| installed::Witness::announce(access, execution, &mut upload));
     let request = CommandRequest {
@@ -144,6 +147,23 @@ pub(crate) async fn run(
         }
         result => result.map(Some),
     }
+}
+
+/// A controller on another machine may be older on purpose, and can still bring the agents to its own version.
+async fn check_version(
+    client: &ControllerClient,
+    process: Option<i32>,
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    if let Some(process) = process {
+        let hint = format!("restart `muster serve` (process {process}) with this program, and repeat the command");
+        return maintenance::require_current(client, &hint).await;
+    }
+    if maintenance::require_current(client, "").await.is_err_and(|failure| failure.status() == ExitStatus::USAGE) {
+        context.reporter.warning("the controller is older than this program, and gives the agents its own version");
+        context.reporter.hint("install this program on its machine, restart it, and repeat the command");
+    }
+    Ok(())
 }
 
 /// Turns `-fFILE` into two arguments, since files are uploaded if an argument names them.

@@ -33,6 +33,7 @@ const COMMANDS: [(&str, &str); 66] = [
     ("doctor", "doctor"),
     ("down-dry-run", "down --dry-run"),
     ("drift", "drift"),
+    ("upgrade-dry-run", "upgrade --dry-run"),
     ("event", "event deploy"),
     ("exec", "exec web-1 -- true"),
     ("explain", "explain web-1"),

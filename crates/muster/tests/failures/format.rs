@@ -8,7 +8,9 @@ use nix::sys::signal::Signal;
 use rusqlite::Connection;
 
 const FILE: &str = "cluster: lab\ngroups:\n  web: { count: 1..2 }\n";
-const READS: [&str; 7] = ["ls", "status", "plan", "exec web-1 -- true", "operator ls", "ca ls", "state backup saved"];
+const READS: [&str; 8] =
+    ["ls", "status", "plan", "exec web-1 -- true", "operator ls", "ca ls", "state backup saved", "upgrade --dry-run"];
+const BACKUP: &str = "before-format-4/state.muster-backup";
 const CHANGES: [&str; 5] =
     ["scale web=2 --yes", "operator add ada", "ca create lab", "access end ada --yes", "keys rotate --yes"];
 const SERVE: [&str; 5] = ["serve", "--jsonl", "--dry-run", "--listen", "127.0.0.1:0"];
@@ -71,10 +73,13 @@ impl Lab {
             self.run(line).success();
             assert_eq!(self.is_of_0_3(), [true; 2], "{line}");
         }
+        assert!(self.run("upgrade --dry-run").stdout.contains(BACKUP));
+        let saved = Connection::open(self.sandbox.work().join("saved")).unwrap();
+        assert_eq!(saved.pragma_query_value(None, "user_version", |row| row.get(0)), Ok(3));
 
         for line in CHANGES {
             let output = self.run(line).success();
-            assert!(output.stderr.contains("0.3 can no longer use it"), "{output}");
+            assert!(output.stderr.contains("0.3 can no longer use it") && output.stderr.contains(BACKUP), "{output}");
             assert_eq!(self.is_of_0_3(), [false; 2], "{line}");
             self.undo_conversion();
         }
@@ -94,9 +99,8 @@ fn only_changes_convert_files_and_they_wait_for_an_old_controller() {
     let lock = FileLock::acquire(fs_err::File::create(folder.join("lock")).unwrap(), LockMode::Exclusive).unwrap();
     lab.assert_only_changes_convert(|| drop(lock));
 
-    for (name, version) in [("before-format-4/muster.db", 3), ("before-format-4/documents.db", 1)] {
-        assert_eq!(lab.file(name).pragma_query_value(None, "user_version", |row| row.get(0)), Ok(version));
-    }
+    assert_eq!(lab.file(BACKUP).pragma_query_value(None, "user_version", |row| row.get(0)), Ok(3));
+    lab.run(&format!("state verify {}", lab.sandbox.state().join(BACKUP).display())).success();
     lab.run("down --yes").success();
     assert!(!lab.sandbox.state().join("before-format-4").exists());
 }
@@ -107,6 +111,21 @@ fn only_changes_convert_a_database_and_they_wait_for_an_old_standby() {
     let postgres = lab.postgres.as_ref().unwrap();
     let presence = postgres.open().take_lease("controllers/1", "a standby", PATIENCE).unwrap().unwrap();
     lab.assert_only_changes_convert(|| drop(presence));
+
+    let backup = lab.sandbox.state().join(BACKUP);
+    assert!(!fs_err::read(&backup).unwrap().starts_with(b"SQLite"), "the backup is not encrypted");
+    lab.run(&format!("state verify {} --key-file store.key", backup.display())).success();
+}
+
+#[test]
+fn a_state_is_not_converted_without_its_backup() {
+    let lab = Lab::new(None);
+    lab.undo_conversion();
+    fs_err::write(lab.sandbox.state().join("before-format-4"), "").unwrap();
+    let refused = lab.run("scale web=2 --yes");
+    assert!(refused.stderr.contains("its backup failed"), "{refused}");
+    assert_eq!(lab.is_of_0_3(), [true; 2]);
+    fs_err::remove_file(lab.sandbox.state().join("before-format-4")).unwrap();
 }
 
 /// A process that waits, with its id and the time of its start.

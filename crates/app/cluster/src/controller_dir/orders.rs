@@ -160,7 +160,7 @@ fn admit(name: &str, account: &str, context: &Context) -> Result<(), Failure> {
 
 /// The same on either side.
 pub async fn describe(context: &Context) -> Result<Contents, Failure> {
-    let has_tasks = backup::file_has_tasks(&backup::queue_file(context))?;
+    let has_tasks = backup::file_has_tasks(&backup::queue_file(&context.paths))?;
     let mut contents = Contents { clusters: Vec::new(), tied: Vec::new(), operators: Vec::new(), has_tasks };
     if !context.has_state() {
         return Ok(contents);

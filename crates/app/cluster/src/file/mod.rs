@@ -52,7 +52,7 @@ pub async fn selected_record(context: &Context) -> Result<ClusterRecord, Failure
     record(context, None).await
 }
 
-async fn record(context: &Context, named: Option<&str>) -> Result<ClusterRecord, Failure> {
+pub async fn record(context: &Context, named: Option<&str>) -> Result<ClusterRecord, Failure> {
     let store = context.store()?;
     let name = context.choose(store.as_ref(), named).await?;
     match store.cluster(&name).await? {

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use muster_app::error::Failure;
+use muster_app::paths::Paths;
 use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
-use muster_sql::{Connection, Key, Server};
-use muster_store::{Durability, StoreError};
+use muster_sql::{Connection, Key, Schema, Server};
+use muster_store::{Documents, Durability, StoreError};
 use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
 
 use super::{backend, files, template_outputs};
@@ -38,23 +39,33 @@ pub(crate) fn write_part(
 ) -> Result<Written, Failure> {
     // Creates or converts the state.
     context.store()?;
+    if let Some(server) = context.shared()? {
+        super::rollback::warn_of_replica(&server, context)?;
+    }
+    write_state(file, key, is_wanted, &context.paths, &context.documents)
+}
+
+/// The backup has the format that the state has, so the release that can use the state can also restore it.
+pub(super) fn write_state(
+    file: &Path,
+    key: Option<&Key>,
+    is_wanted: &dyn Fn(&str) -> bool,
+    paths: &Paths,
+    documents: &Documents,
+) -> Result<Written, Failure> {
     let folder = crate::file::read::folder(file);
     let beside = tempfile::Builder::new().prefix(".muster-").tempdir_in(&folder)?;
     // What is to be encrypted never reaches the disk of the backup.
-    let private =
-        key.map(|_| tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&context.paths.state)).transpose()?;
+    let private = key.map(|_| tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&paths.state)).transpose()?;
     let work = private.as_ref().unwrap_or(&beside).path();
-    let shared = context.shared()?;
+    let shared = backend::server(paths)?;
     let (records, queue) = match &shared {
-        Some(server) => {
-            super::rollback::warn_of_replica(server, context)?;
-            export(server, work)?
-        }
-        None => (context.paths.database(), queue_file(context)),
+        Some(server) => export(server, work)?,
+        None => (paths.database(), queue_file(paths)),
     };
     let mut copy = work.join("backup");
     muster_store_sql::back_up(&records, &copy, || {
-        Ok(entries(shared.is_some(), context)?.into_iter().filter(|entry| is_wanted(&entry.path)).collect())
+        Ok(entries(shared.is_some(), paths, documents)?.into_iter().filter(|entry| is_wanted(&entry.path)).collect())
     })?;
     let has_queue = file_has_tasks(&queue)?;
     if has_queue {
@@ -88,8 +99,8 @@ pub fn remove_unfinished(context: &Context) {
     }
 }
 
-pub(crate) fn queue_file(context: &Context) -> PathBuf {
-    context.paths.tasks().join(QUEUE_FILE)
+pub(crate) fn queue_file(paths: &Paths) -> PathBuf {
+    paths.tasks().join(QUEUE_FILE)
 }
 
 /// Whether the file of a queue exists, and contains tasks or schedules.
@@ -103,8 +114,10 @@ fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreErr
     let source = server.connection(&RECORDS)?;
     // A read-only server could not create the tables.
     let has_queue = server.has(&QUEUE)?;
+    let missing = source.earlier_version(&RECORDS)?.map_or(0, |applied| RECORDS.postgres.len() - applied);
+    let same_format = Schema { sqlite: &RECORDS.sqlite[..RECORDS.sqlite.len() - missing], ..RECORDS };
     source.begin_snapshot()?;
-    for (schema, path) in [(&RECORDS, &records)].into_iter().chain(has_queue.then_some((&QUEUE, &queue))) {
+    for (schema, path) in [(&same_format, &records)].into_iter().chain(has_queue.then_some((&QUEUE, &queue))) {
         let file = Connection::open(path, schema)?;
         file.transaction(Durability::ProcessCrash, || schema.copy(&source, &file))?;
     }
@@ -112,16 +125,16 @@ fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreErr
     Ok((records, queue))
 }
 
-fn entries(is_shared: bool, context: &Context) -> io::Result<Vec<KeptFile>> {
+fn entries(is_shared: bool, paths: &Paths, documents: &Documents) -> io::Result<Vec<KeptFile>> {
     // After a move, the outputs exist both as a document and as a file.
-    let documents = context.documents().list()?.into_iter();
+    let documents = documents.list()?.into_iter();
     let documents = documents.filter(|found| is_shared || !template_outputs::is_named(&found.name));
     let mut entries: Vec<_> = documents.map(|found| KeptFile { path: found.name, content: found.content }).collect();
-    for path in files::external(&context.paths.state)? {
+    for path in files::external(&paths.state)? {
         if is_shared && template_outputs::is_named(&path.to_string_lossy()) {
             continue;
         }
-        match fs_err::read(context.paths.state.join(&path)) {
+        match fs_err::read(paths.state.join(&path)) {
             // It was removed meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             content => entries.push(KeptFile { path: path.to_string_lossy().into_owned(), content: content? }),

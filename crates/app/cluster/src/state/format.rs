@@ -1,17 +1,18 @@
 //! Converts a state of version 0.3 before its first change. That locks out 0.3, which would erase what it does not know.
 
-use std::io;
+use std::path::PathBuf;
 
+use muster_app::error::Failure;
 use muster_app::paths::Paths;
 use muster_app::report::Reporter;
-use muster_sql::{CONTROL, Connection, LeaseEntry, Schema};
+use muster_sql::{CONTROL, Connection, Key, LeaseEntry, Schema};
 use muster_stdx::create_private_dir;
 use muster_store::StoreError;
 use muster_store_sql::{DOCUMENTS, DOCUMENTS_FILE, RECORDS, held_leases};
 
-use super::{backend, migration};
+use super::{backend, backup, migration};
 
-/// The folder in the state folder that keeps the databases as they were before the conversion.
+/// The folder in the state folder that keeps a backup from before the conversion.
 pub(crate) const COPY: &str = "before-format-4";
 
 /// Fails while a controller of 0.3 runs, or one of its commands changes a cluster. Creates no state.
@@ -22,7 +23,10 @@ pub fn convert(paths: &Paths, reporter: &dyn Reporter) -> Result<(), StoreError>
     let is_converted_now = match open(paths, &RECORDS)? {
         Some(records) => records.finish_migration(&RECORDS, || {
             require_unused(&records, paths)?;
-            if records.is_shared() { Ok(()) } else { keep_copy(paths).map_err(migration::failed) }
+            save_backup(paths).map_err(|failure| StoreError::Unusable {
+                message: format!("the state was not converted, because its backup failed: {}", failure.message()),
+                hint: "remove that cause, and repeat the command".to_owned(),
+            })
         })?,
         None => false,
     };
@@ -30,35 +34,37 @@ pub fn convert(paths: &Paths, reporter: &dyn Reporter) -> Result<(), StoreError>
         documents.finish_migration(&DOCUMENTS, || Ok(()))?;
     }
     if is_converted_now {
-        let copy = paths.state.join(COPY);
-        let kept = if copy.exists() { format!("; the former one is in {}", copy.display()) } else { String::new() };
-        reporter.warning(&format!("the state was converted, and version 0.3 can no longer use it{kept}"));
+        reporter.warning(&format!(
+            "the state was converted, and version 0.3 can no longer use it; that version can restore the backup {}",
+            backup_file(paths).display()
+        ));
         migration::replace_reaper(paths).map_err(migration::failed)?;
     }
     Ok(())
 }
 
-pub(crate) fn is_converted(paths: &Paths) -> Result<bool, StoreError> {
+pub fn is_converted(paths: &Paths) -> Result<bool, StoreError> {
     let Some(records) = open(paths, &RECORDS)? else { return Ok(false) };
     Ok(records.earlier_version(&RECORDS)?.is_none())
 }
 
-/// A state of 0.2 has its copy already. The folder appears when it is complete.
-fn keep_copy(paths: &Paths) -> io::Result<()> {
-    if paths.state.join(migration::COPY).exists() {
-        return Ok(());
+/// That of a shared state is encrypted with its key, since the database has no secret in plain text either.
+fn save_backup(paths: &Paths) -> Result<(), Failure> {
+    let folder = paths.state.join(COPY);
+    // A killed conversion may have left a part of its backup.
+    if folder.exists() {
+        fs_err::remove_dir_all(&folder)?;
     }
-    let copy = paths.state.join(COPY);
-    let unfinished = copy.with_extension("unfinished");
-    for earlier in [&unfinished, &copy].into_iter().filter(|folder| folder.exists()) {
-        fs_err::remove_dir_all(earlier)?;
-    }
-    create_private_dir(&unfinished)?;
-    for name in ["muster.db", DOCUMENTS_FILE].into_iter().filter(|name| paths.state.join(name).exists()) {
-        muster_store_sql::snapshot(&paths.state.join(name), &unfinished.join(name))?;
-    }
-    fs_err::rename(unfinished, copy)?;
-    fs_err::File::open(&paths.state)?.sync_all()
+    create_private_dir(&folder)?;
+    let key = backend::Configured::read()?.map(|configured| Key::read(&configured.key_file));
+    let key = key.transpose().map_err(StoreError::from)?;
+    backup::write_state(&backup_file(paths), key.as_ref(), &|_| true, paths, &migration::documents(paths))?;
+    Ok(fs_err::File::open(&paths.state)?.sync_all()?)
+}
+
+/// Where the conversion saves its backup.
+pub fn backup_file(paths: &Paths) -> PathBuf {
+    paths.state.join(COPY).join("state.muster-backup")
 }
 
 /// `None` if the file does not exist.

@@ -1,6 +1,8 @@
 //! Updates the agents of a cluster to the version of this program.
 
+mod notes;
 pub mod packages;
+pub mod preview;
 pub mod roll_back;
 
 use std::collections::BTreeSet;
@@ -15,6 +17,8 @@ use muster_cluster::run::node_operations::{OperationRequest, operate};
 use muster_engine::{Drain, NodeOperation};
 use muster_plan::Batch;
 use muster_types::{NodeName, Phase, fold_names};
+
+use self::preview::ClusterUpgrade;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -41,10 +45,17 @@ pub async fn upgrade(
         }
         return Ok(at_best);
     }
+    let has_work = !nodes.is_empty() && context.reporter.wants_details();
+    if has_work && let Some(record) = opened.store.cluster(&opened.name).await? {
+        context.reporter.notice(&ClusterUpgrade::of(&record, Ok(&before), context).await?.lines().join("\n"));
+    }
     let again = format!("muster upgrade {}", opened.name);
     let request = OperationRequest { kind: NodeOperation::Upgrade, nodes, again, drain, batch: Some(batch) };
     let done = operate(request, cluster, context).await?.status();
     let left = behind(&status(opened).await?);
+    if has_work && done == ExitStatus::DONE && left.is_empty() {
+        context.reporter.hint("`muster up` completes the upgrade, since built-in recipes are part of the program");
+    }
     if done != ExitStatus::DONE || left.is_empty() {
         return Ok(if done == ExitStatus::DONE { at_best } else { done });
     }

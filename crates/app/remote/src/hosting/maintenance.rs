@@ -55,18 +55,18 @@ pub async fn upgrade(access: &SshAccess, context: &Context) -> Result<(), Failur
     host.text("start restart").await.map(drop)
 }
 
-/// For a program on the controller's own host, which cannot update it.
-pub async fn require_current(client: &ControllerClient) -> Result<(), Failure> {
+/// For a controller that this program cannot update. An older one would give the agents its own version.
+pub async fn require_current(client: &ControllerClient, hint: &str) -> Result<(), Failure> {
     let health: Health = client.get("the health", "/api/v1/health").await.map_err(connect::failure)?;
-    require_version(&health.version, VERSION)
+    require_version(&health.version, VERSION, hint)
 }
 
-fn require_version(of_controller: &str, own: &str) -> Result<(), Failure> {
+fn require_version(of_controller: &str, own: &str, hint: &str) -> Result<(), Failure> {
     if muster_types::natural_order(of_controller, own).is_ge() {
         return Ok(());
     }
     let message = format!("nothing was upgraded, because the controller comes first, and has version {of_controller}");
-    Err(Failure::usage(message, "run `muster context add NAME --server ssh://THIS_HOST` here, and repeat the command"))
+    Err(Failure::usage(message, hint))
 }
 
 /// Needs no root.
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn agents_are_not_upgraded_by_an_older_controller() {
-        let accepted = ["0.9.0", "0.10.0", "0.11.0"].map(|version| require_version(version, "0.10.0").is_ok());
+        let accepted = ["0.9.0", "0.10.0", "0.11.0"].map(|version| require_version(version, "0.10.0", "").is_ok());
         assert_eq!(accepted, [false, true, true]);
     }
 }

@@ -41,7 +41,7 @@ const METHOD: &str = "Method: `examples/slurm.yaml`. *cold* starts with an empty
     node more* is `muster scale`, followed by `srun` with the additional node. *down* ends when the provider lists \
     no more machines. The job whose node has to be created is `srun hostname` with `count: 0..1` and a controller. Without \
     `edition`, there are no shared homes and no `production`, as in version 0.3.\n\n\
-    Aims: cold 150 s, warm a quarter less than version 0.3 (`--earlier`); 10 s for a job whose node has to be created.";
+    Aims: cold 150 s, warm a third less than version 0.4 (`--earlier`); 10 s for a job whose node has to be created.";
 
 /// The measurements of one cluster from `up` to `down`.
 struct Run {
@@ -63,7 +63,7 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let plain = example.replace("edition: 2027\n", "");
     let earlier = args.earlier.as_ref().map(|program| Sandbox::new(program).with_images());
     if let Some(earlier) = &earlier {
-        earlier.write("slurm.yaml", &plain);
+        earlier.write("slurm.yaml", &example);
         measure(earlier).context("the first run of the earlier program")?;
     }
     let (mut warm, mut without_edition, mut former) = (Vec::new(), Vec::new(), Vec::new());
@@ -78,12 +78,12 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     }
     let elastic = measure_elastic(&sandbox, args.runs).context("the elastic cluster")?;
     let mut text = table(&cold, &warm, elastic)?;
-    let time = median(without_edition).context("there are runs")?;
-    writeln!(text, "| up to the first job, without `edition` | | {} |", milliseconds(time))?;
     if let Some((earlier, time)) = earlier.zip(median(former)) {
         let name = muster(&earlier, &["--version"]).stdout;
-        writeln!(text, "| the same with {} | | {} |", name.trim(), milliseconds(time))?;
+        writeln!(text, "| up to the first job, with {} | | {} |", name.trim(), milliseconds(time))?;
     }
+    let time = median(without_edition).context("there are runs")?;
+    writeln!(text, "| up to the first job, without `edition` | | {} |", milliseconds(time))?;
     Ok(format!("{text}\n{METHOD}"))
 }
 

@@ -13,8 +13,10 @@ use super::released::{self, Released};
 use super::{Part, test_programs};
 use crate::soak::upgrade::place::{Installation, UpgradeSetup};
 
-/// The latest release: clusters that it created must remain usable.
-const COMMIT: &str = "ad2c402";
+/// Versions 0.3 and 0.4. Their clusters must remain usable, and they must be able to return.
+const RECENT: [&str; 2] = ["ad2c402", "4548ccf4"];
+/// The releases before these. Their states and backups must open.
+const OLDER: [&str; 2] = ["b4b516b", "9ac127e"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const WEB: [&str; 2] = ["web-1", "web-2"];
@@ -22,40 +24,53 @@ const ALL: [&str; 3] = ["tasks-1", "web-1", "web-2"];
 /// The program in a node. Its `muster serve` and `muster worker` have no connection to the ones of this machine.
 const IN_NODE: &str = "/run/muster/bin/muster";
 
-/// The parts, each with the place of today's program when it takes over. In the last one, the released program returns.
-const PARTS: [(&str, Option<Installation>); 3] =
-    [("replaced", Some(Installation::Replaced)), ("beside", Some(Installation::Beside)), ("downgrade", None)];
+/// What a part does with a cluster of the released program.
+#[derive(Clone, Copy)]
+enum Scenario {
+    /// Today's program takes over, from this place.
+    Operate(Installation),
+    /// Then the released program returns.
+    GoBack,
+    /// Today's program opens the state, and restores the backup of the released one.
+    Restore,
+}
+
+const SCENARIOS: [(&str, Scenario); 4] = [
+    ("replaced", Scenario::Operate(Installation::Replaced)),
+    ("beside", Scenario::Operate(Installation::Beside)),
+    ("downgrade", Scenario::GoBack),
+    ("restored", Scenario::Restore),
+];
 
 pub(super) fn parts(commit: Option<&str>) -> Result<Vec<Part>> {
     muster_testkit::require_nodes();
-    let commit = commit.unwrap_or(COMMIT);
-    let released = released::build(commit)?;
     let today = crate::bench::build()?;
+    let mut parts = Vec::new();
+    for commit in commit.map_or_else(|| [OLDER, RECENT].concat(), |commit| vec![commit]) {
+        let applies = |scenario| matches!(scenario, Scenario::Restore) || !OLDER.contains(&commit);
+        for (name, scenario) in SCENARIOS.into_iter().filter(|(_, scenario)| applies(*scenario)) {
+            let (name, commit, today) = (format!("{name} {commit}"), commit.to_owned(), today.clone());
+            let run = move |figures: &mut Vec<String>| run(&released::build(&commit)?, &today, scenario, figures);
+            parts.push(Part { name, run: Box::new(run) });
+        }
+    }
 
-    let parts = PARTS.into_iter().map(|(name, installation)| {
-        let released = released.clone();
-        let today = today.clone();
-        Part { name: name.to_owned(), run: Box::new(move |figures| run(&released, &today, installation, figures)) }
-    });
     let on_hosts = Tests::new("--workspace --test vpn", &["upgrade::"]).with_packages(&["jq"]);
-    Ok(parts.chain(test_programs::parts(&on_hosts, Some(commit))?).collect())
+    parts.extend(test_programs::parts(&on_hosts, Some(commit.unwrap_or(RECENT[0])))?);
+    Ok(parts)
 }
 
-fn run(
-    released: &Released,
-    today: &Path,
-    installation: Option<Installation>,
-    figures: &mut Vec<String>,
-) -> Result<Outcome> {
+fn run(released: &Released, today: &Path, scenario: Scenario, figures: &mut Vec<String>) -> Result<Outcome> {
     figures.push(format!("released {}", released.commit));
-
-    if let Some(installation) = installation {
-        let mut place = UpgradeSetup::new(released, today, installation)?;
-        let restarted = operate(&mut place)?;
-        figures.push(format!("commands {}", place.commands));
-        figures.push(format!("agents-restarted-by-upgrade {restarted}"));
-    } else {
-        go_back(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?;
+    match scenario {
+        Scenario::Operate(installation) => {
+            let mut place = UpgradeSetup::new(released, today, installation)?;
+            let restarted = operate(&mut place)?;
+            figures.push(format!("commands {}", place.commands));
+            figures.push(format!("agents-restarted-by-upgrade {restarted}"));
+        }
+        Scenario::GoBack => go_back(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?,
+        Scenario::Restore => restore(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?,
     }
     Ok(Outcome::Passed)
 }
@@ -70,7 +85,7 @@ fn operate(place: &mut UpgradeSetup) -> Result<usize> {
     let restarted = upgrade(place)?;
     inspect(place)?;
     edit(place, "after the upgrade")?;
-    if restarted > 0 {
+    if restarted > 0 && place.is_of_0_3() {
         remove_files(place)?;
     }
     scale(place)?;
@@ -155,6 +170,10 @@ fn upgrade(place: &mut UpgradeSetup) -> Result<usize> {
             return Ok(0);
         }
     };
+    let preview = place.today(&["upgrade", "--dry-run"])?;
+    let cluster = &preview["clusters"][0];
+    let is_right = cluster["behind"].as_array().map(Vec::len) == Some(restarts) && cluster["problems"] == json!([]);
+    ensure!(is_right && !cluster["notes"].to_string().contains("slurm"), "the preview is wrong: {preview:#}");
     let upgraded = place.today(&["upgrade"])?;
     let nodes = upgraded["nodes"].as_array().context("the document has nodes")?;
     ensure!(nodes.len() == restarts, "`upgrade` should restart {restarts} agents: {upgraded:#}");
@@ -215,16 +234,28 @@ fn resize(place: &mut UpgradeSetup) -> Result<()> {
 /// Follows the guide to upgrades.
 fn go_back(place: &mut UpgradeSetup) -> Result<()> {
     place.create_with_released()?;
-    place.released(&["state", "backup", "before"]).success();
     edit(place, "by today's program")?;
-    check_refusals(place)?;
+    if place.is_of_0_3() {
+        check_refusals(place)?;
+        place.stop_todays_reaper()?;
+        place.move_state_away()?;
+        place.released(&["state", "restore", &place.backup_of_conversion(), "--yes"]).success();
+    }
 
-    place.stop_todays_reaper()?;
-    place.move_state_away()?;
-    place.released(&["state", "restore", "before", "--yes"]).success();
     place.released(&["up", "--yes"]).success();
     place.check(&ALL, "ready")?;
     check_services(place)?;
+    place.remove()
+}
+
+fn restore(place: &mut UpgradeSetup) -> Result<()> {
+    place.create_with_released()?;
+    place.released(&["backup", "before"]).success();
+    inspect(place)?;
+
+    place.move_state_away()?;
+    place.today(&["state", "restore", "before", "--yes"])?;
+    inspect(place)?;
     place.remove()
 }
 

@@ -93,7 +93,7 @@ pub const SOAKS: &[Soak] = &[
         what: "Runs 200 random sequences of edits with new seeds, in eight parts, on sandbox nodes and SSH hosts. \
                Another part runs 12 on used hosts with nginx, PostgreSQL and cron. The \
                edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
-               [known failures](guides/testing-edits.md#known-failures).",
+               [known failures](development/testing-edits.md#known-failures).",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
         // Each part runs several sequences at once.
         work: Work::Tests(Tests::new("--workspace --test edits", &["random::"]).at_once(2)),
@@ -234,7 +234,7 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "systems",
-        what: "On [imitations](guides/testing.md#imitations) of Ubuntu, Rocky Linux and a hardened host, follows the guides \
+        what: "On [imitations](development/testing.md#imitations) of Ubuntu, Rocky Linux and a hardened host, follows the guides \
                to existing machines, Slurm and the baseline, with a password for sudo. On that of Ubuntu 24.04, restarts \
                each unit of four recipes while work runs. On virtual machines with the kernel's NFS, updates libc with \
                automatic restarts under a job.",
@@ -694,14 +694,15 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "upgrade",
-        what: "Builds the program of an earlier commit that counts as released, and creates a cluster with it: nodes \
+        what: "Builds the programs of versions 0.3 and 0.4, and creates a cluster with each of them: nodes \
                that know each other, and one with a service behind a published port and a task queue with its worker. \
                Today's program then takes over, once at the same path and once at another one, while the supervisor \
                and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec` and an edit, each before and \
                after `upgrade`; then `scale`, `node reboot`, `stop`, `start`, another size, `down`. At the same path, \
                the agents must reach today's version; at another one, `upgrade` must say why they cannot. No machine \
-               may be replaced without need, no task lost, and nothing left. Then the earlier program must refuse \
-               a state that today's has changed, and take over again from its backup. \
+               may be replaced without need, no task lost, and nothing left. Then 0.4 must take over again; \
+               0.3 must refuse the converted state, and restore the backup of the conversion. \
+               Today's program opens the states and backups of all four releases. \
                Another part upgrades SSH hosts with a service, a \
                CA, a VPN and state in PostgreSQL, and operates them with the Python package of the earlier commit.",
         sources: &[

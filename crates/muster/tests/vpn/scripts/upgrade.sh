@@ -37,6 +37,10 @@ serve
 use "$TODAY"
 muster status
 muster plan
+muster upgrade --dry-run | tee notes
+expect 'state will be converted.*from 0[.]3.* on .*pooler.*muster ca show.*Elastic IP' paste -s notes
+refused 0 grep -ciE 'slurm|BMC|Alertmanager' notes
+refused 'restart .muster serve' muster upgrade
 refused 'controller of an older version' muster operator add guest
 kill $!
 wait $!
@@ -57,6 +61,7 @@ muster up
 muster plan --detailed-exitcode
 works second
 muster state verify released.backup
+saved=$XDG_STATE_HOME/muster/before-format-4/state.muster-backup
 muster state backup today.backup
 
 # The way back of the guide.
@@ -66,7 +71,7 @@ refused 'newer version' muster up --yes
 refused 'newer version' muster ca revoke lab kept
 export XDG_STATE_HOME=$PWD/back MUSTER_STORE=$EMPTY_DATABASE
 refused 'newer version' muster state restore today.backup --yes
-muster state restore released.backup --yes
+muster state restore "$saved" --key-file "$MUSTER_STORE_KEY_FILE" --yes
 muster up --yes
 works back
 use "$TODAY"

@@ -249,14 +249,14 @@ impl Backup {
         }
         // A move has excluded controllers already.
         let lock = (purpose == Purpose::Recovery).then(|| ControllerDir::of(&context.paths).lock()).transpose();
-        if !wanted.is_empty() || file_has_tasks(&queue_file(context))? {
+        if !wanted.is_empty() || file_has_tasks(&queue_file(&context.paths))? {
             return Ok(Queue::Skipped);
         }
         let _lock = lock.map_err(|_| queue_in_use())?;
         let folder = context.paths.tasks();
         muster_stdx::create_private_dir(&folder)?;
         // The log of a lost database would damage the restored one.
-        for log in ["db-wal", "db-shm"].map(|ending| queue_file(context).with_extension(ending)) {
+        for log in ["db-wal", "db-shm"].map(|ending| queue_file(&context.paths).with_extension(ending)) {
             if log.exists() {
                 fs_err::remove_file(log)?;
             }
@@ -265,7 +265,7 @@ impl Backup {
         let unfinished = folder.join("tasks.restoring");
         fs_err::copy(extracted, &unfinished)?;
         fs_err::File::open(&unfinished)?.sync_all()?;
-        fs_err::rename(unfinished, queue_file(context))?;
+        fs_err::rename(unfinished, queue_file(&context.paths))?;
         fs_err::File::open(folder)?.sync_all()?;
         Ok(Queue::Restored)
     }

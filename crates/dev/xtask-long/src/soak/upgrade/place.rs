@@ -141,6 +141,14 @@ impl UpgradeSetup {
         read(command("kill", &[reaper["pid"].to_string()])).map(drop)
     }
 
+    pub(super) fn is_of_0_3(&self) -> bool {
+        self.released_version.starts_with("0.3")
+    }
+
+    pub(super) fn backup_of_conversion(&self) -> String {
+        self.sandbox.state().join("before-format-4/state.muster-backup").display().to_string()
+    }
+
     pub(super) fn move_state_away(&self) -> Result<()> {
         let mut shell = command("sh", &["-c", r#"mv muster.db* documents.db* "$0""#]);
         shell.arg(self.sandbox.work()).current_dir(self.sandbox.state());

@@ -1,0 +1,127 @@
+//! Says what an upgrade would do to the state and to each cluster, and changes nothing.
+
+use std::path::PathBuf;
+
+use muster_api::StatusDocument;
+use muster_app::document::{Document, VERSION as DOCUMENT_VERSION, Version};
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_cluster::file::saved_files;
+use muster_cluster::state::format;
+use muster_store::ClusterRecord;
+use muster_types::{ClusterName, NodeName, fold};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::notes::{self, UpgradeNote};
+use super::{VERSION, behind, numbers, status};
+
+/// What `muster upgrade` would do.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct UpgradePreview {
+    pub version: Version,
+    /// The version of this program.
+    pub program: &'static str,
+    /// Set if the state has to be converted: where its backup is saved first.
+    pub backup: Option<PathBuf>,
+    pub clusters: Vec<ClusterUpgrade>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ClusterUpgrade {
+    pub name: ClusterName,
+    /// The version of its oldest agent that answers.
+    pub oldest_agent: Option<String>,
+    /// Nodes whose agent is older than this program.
+    pub behind: Vec<NodeName>,
+    /// Nodes whose agent does not answer.
+    pub silent: Vec<NodeName>,
+    /// What could not be examined. The notes then include all that may apply.
+    pub problems: Vec<String>,
+    pub notes: Vec<UpgradeNote>,
+}
+
+impl Document for UpgradePreview {}
+
+/// Without a name, it covers all clusters.
+pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<UpgradePreview, Failure> {
+    let mut preview =
+        UpgradePreview { version: DOCUMENT_VERSION, program: VERSION, backup: None, clusters: Vec::new() };
+    let is_named = cluster.is_some() || context.cluster.is_some();
+    if !context.has_state() && !is_named {
+        return Ok(preview);
+    }
+
+    let store = context.store()?;
+    let records =
+        if is_named { vec![muster_cluster::file::record(context, cluster).await?] } else { store.clusters().await? };
+    preview.backup = (!format::is_converted(&context.paths)?).then(|| format::backup_file(&context.paths));
+    for record in records {
+        let found = async { status(&context.open(Some(record.name.as_str())).await?).await };
+        let found = Box::pin(found).await.map_err(|failure| failure.message());
+        preview.clusters.push(ClusterUpgrade::of(&record, found.as_ref().map_err(Clone::clone), context).await?);
+    }
+    Ok(preview)
+}
+
+impl ClusterUpgrade {
+    pub(super) async fn of(
+        record: &ClusterRecord,
+        status: Result<&StatusDocument, String>,
+        context: &Context,
+    ) -> Result<Self, Failure> {
+        let nodes = context.store()?.nodes(&record.name).await?;
+        let file = saved_files::compile(record, context);
+        let subjects = file.as_ref().ok().map(|file| notes::subjects(record, &nodes, file, context)).transpose()?;
+
+        let listed = status.as_ref().map_or(&[][..], |status| &status.nodes);
+        let oldest_agent = listed.iter().filter_map(|node| node.agent.clone()).min_by_key(|agent| numbers(agent));
+        let mut problems = Vec::from_iter(status.as_ref().err().cloned());
+        problems.extend(file.err().map(|failure| format!("its file cannot be read: {}", failure.message())));
+        // A cluster without nodes has nothing to upgrade.
+        let version = oldest_agent.as_deref().or(nodes.is_empty().then_some(VERSION));
+        Ok(Self {
+            name: record.name.clone(),
+            notes: notes::concerning(version, subjects.as_ref()),
+            behind: status.iter().flat_map(|status| behind(status)).collect(),
+            silent: listed.iter().filter(|node| node.agent.is_none()).map(|node| node.name.clone()).collect(),
+            oldest_agent,
+            problems,
+        })
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let Self { name, oldest_agent, behind, silent, problems, notes } = self;
+        let mut lines = vec![match oldest_agent {
+            Some(oldest) if !behind.is_empty() => format!("{name}: from {oldest} to {VERSION} on {}", fold(behind)),
+            Some(_) if silent.is_empty() => format!("{name}: all agents are up to date ({VERSION})"),
+            Some(_) => format!("{name}: the agents that answer are up to date ({VERSION})"),
+            None => format!("{name}: no agent answers, so its version is unknown"),
+        }];
+        if oldest_agent.is_some() && !silent.is_empty() {
+            lines.push(format!("  no agent answers on {}", fold(silent)));
+        }
+        lines.extend(problems.iter().map(|problem| format!("  {problem}")));
+        lines.extend(notes.iter().map(|note| format!("  - {}", note.text)));
+        lines
+    }
+}
+
+impl UpgradePreview {
+    pub fn lines(&self) -> Vec<String> {
+        let conversion = self.backup.iter().map(|file| {
+            format!("The state will be converted. First, {} is saved, which version 0.3 can restore.", file.display())
+        });
+        let mut lines = Vec::from_iter(conversion);
+        for cluster in &self.clusters {
+            lines.extend(cluster.lines());
+            if !cluster.behind.is_empty() {
+                lines.push(format!("  Run `muster upgrade {}`, and then `muster up` with its file.", cluster.name));
+            }
+        }
+        if lines.is_empty() {
+            lines.push("There is no cluster to upgrade.".to_owned());
+        }
+        lines
+    }
+}
