@@ -1,4 +1,4 @@
-//! Runs the commands of documentation pages. `docs/guides/testing.md` describes the kinds of blocks.
+//! Runs the commands of documentation pages. `docs/development/testing.md` describes the kinds of blocks.
 
 use std::process::Command;
 use std::time::Duration;

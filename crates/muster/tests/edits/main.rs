@@ -1,6 +1,6 @@
 //! Edits clusters in many ways, and judges from outside whether the laws of changes hold.
 //!
-//! `docs/guides/testing-edits.md` describes the laws, the steps and the data files in this folder.
+//! `docs/development/testing-edits.md` describes the laws, the steps and the data files in this folder.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -110,7 +110,7 @@ fn referred(tree: &Tree) -> Vec<String> {
 #[test]
 fn every_key_has_an_example_that_is_right() {
     let mut keys: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, text) in blocks("concepts/recipes.md").iter().filter(|(kind, _)| kind == "recipe") {
+    for (_, text) in blocks("reference/recipes.md").iter().filter(|(kind, _)| kind == "recipe") {
         let (tree, found) = muster_doc::parse(&mut SourceMap::default(), "piece", text);
         let tree = tree.unwrap_or_else(|| panic!("{found:?}"));
         for (key, _) in tree.as_map().unwrap_or_default() {

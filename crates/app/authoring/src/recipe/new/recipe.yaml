@@ -1,4 +1,4 @@
-# `muster recipe test NAME` tests this recipe; docs/concepts/recipes.md describes all keys.
+# `muster recipe test NAME` tests this recipe; docs/reference/recipes.md describes all keys.
 name: NAME
 description: A web server that lists its clients.
 
