@@ -277,7 +277,11 @@ let:
   client_package: "{{ 'slurm' if system.from_epel else 'slurm-smd-client' if let.has_smd_names else 'slurm-client' }}"
   # All daemons have to agree on the account of the head's controller.
   slurm_user: "{{ surveyed('slurm_user') or system.user }}"
-  starts_controller: "{{ 'head' in let.roles and (vars.production or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
+  # A controller that starts before the first compute node has to restart for it, which takes seconds.
+  needs_controller_first:
+    "{{ vars.existing_cluster != '' or role_nodes('backup') | length > 0
+    or groups | items | map('last') | selectattr('scale.by', 'eq', 'slurm') | list | length > 0 }}"
+  starts_controller: "{{ 'head' in let.roles and (let.needs_controller_first or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
 
   lists_homes: "{{ vars.shared | selectattr('path', 'eq', '/home') | list | length > 0 }}"
   wants_homes: "{{ vars.homes == 'shared' and not vars.shared_home and not let.lists_homes }}"
