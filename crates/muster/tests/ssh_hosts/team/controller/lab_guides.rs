@@ -23,6 +23,15 @@ fn with_terminal(mut person: Person) -> Person {
     person
 }
 
+/// A debug build reads its built-in recipes from the checkout, which the host of a controller lacks.
+fn copy_recipes(site: &Site, person: &Person, host: &str) {
+    let root = env!("CARGO_MANIFEST_DIR").strip_suffix("/crates/muster").unwrap();
+    let ssh = format!("ssh -F {} -o BatchMode=yes {host}", person.ssh_config().display());
+    person.runs(&format!("tar -C {root} -c recipes | {ssh} 'cat >recipes.tar'")).success();
+    let archive = format!("~{}/recipes.tar", person.name);
+    site.hosts.run(host, &format!("mkdir -p {root}/crates/services/engine && tar -C {root} -xf {archive}"));
+}
+
 #[test]
 #[ignore = "soak team"]
 fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
@@ -33,6 +42,7 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
         site.hosts.run(host, "useradd -m vault");
         site.authorize(&ann, host, "vault");
     }
+    copy_recipes(&site, &ann, "a4");
     let mail = MailServer::start("10.91.0.1:0");
     let watcher = HttpMock::start("10.91.0.1:0", |_| (200, Vec::new()));
     let page = |name: &str| {
@@ -46,6 +56,10 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     for name in ["hosts", "software", "slurm", "changes", "colleague"] {
         guide::run(&ann.laptop, &page(name));
     }
+    // These hosts cannot serve NFS, so the homes are shared by SFTP.
+    let plan = ann.runs("muster plan").success();
+    assert!(plan.stdout.contains("port 111") && !plan.stdout.contains("NFS"), "{plan}");
+
     let colleague = page("colleague");
     let of_bob = guide::blocks(&colleague).into_iter().find(|block| block.info == ["sh", "example"]).unwrap();
     assert_says(&bob.types(&of_bob.text).success(), &["Connected as bob with the role admin"]);
