@@ -45,7 +45,7 @@ impl Reporter for Printer {
                 self.plan(plan, has_question);
                 self.usual_duration(usually);
             }
-            Report::OnHosts(nodes) => self.set_on_hosts(nodes),
+            Report::OnHosts(hosts) => self.set_on_hosts(hosts),
             Report::RunEnded { end, operation } => {
                 let printed = match operation {
                     Some(operation) => operation_summary(end, operation, self),
@@ -105,7 +105,7 @@ impl Printer {
         for (_, change) in plan.folded_changes() {
             self.note(&change);
         }
-        for port in plan.open_ports() {
+        for port in plan.new_ports() {
             self.note(&format!("without a login: {port}"));
         }
         if let Some(kept) = plan.newly_kept() {

@@ -33,7 +33,7 @@ pub async fn render(request: &RenderRequest, context: &Context) -> Result<Vec<(N
     give_secrets(request.show_secrets, &mut compiled, context)?;
     context.set_commands(&mut compiled, None)?;
     let record = if context.has_state() { context.store()?.cluster(&compiled.spec.name.value).await? } else { None };
-    compiled.keep_hosts(&record.map(|record| record.reading.hosts).unwrap_or_default());
+    compiled.keep_recorded(&record.map(|record| record.reading).unwrap_or_default());
     let (order, members) = members(request, &compiled, context).await?;
     let hosts = HostNames::of(&[&compiled.reading]);
     let wanted = request.node.as_ref().map(|name| hosts.node(name.as_str(), order.iter(), &*context.reporter));

@@ -143,7 +143,7 @@ impl Context {
         let name = compiled.spec.name.value.clone();
         let store = self.store()?;
         let record = store.cluster(&name).await?;
-        compiled.keep_hosts(&record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default());
+        compiled.keep_recorded(&record.as_ref().map(|record| record.reading.clone()).unwrap_or_default());
         let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
         sandbox_copy::require_same_kind(compiled, record.is_some() || authority.is_some(), self)?;

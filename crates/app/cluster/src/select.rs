@@ -114,10 +114,10 @@ impl Known<'_> {
 }
 
 impl HostNames {
-    /// Those of the last run, and of a file that may list further hosts.
+    /// Those that the nodes are on, and those of a file that may list further hosts.
     pub async fn read(opened: &Opened, file: Option<&Reading>) -> Result<Self, Failure> {
-        let record = opened.store.cluster(&opened.name).await?;
-        let readings: Vec<&Reading> = record.iter().map(|record| &record.reading).chain(file).collect();
+        let current = opened.current_hosts().await?;
+        let readings: Vec<&Reading> = std::iter::once(&current).chain(file).collect();
         Ok(Self::of(&readings))
     }
 }
@@ -125,8 +125,11 @@ impl HostNames {
 impl Opened {
     /// What people call the existing host of each node that has one.
     pub async fn host_names(&self) -> Result<BTreeMap<NodeName, String>, Failure> {
-        let reading = self.store.cluster(&self.name).await?.map(|record| record.reading).unwrap_or_default();
-        Ok(reading.hosts.keys().filter_map(|node| Some((node.clone(), reading.host_of(node)?.to_owned()))).collect())
+        Ok(self.current_hosts().await?.named_hosts())
+    }
+
+    async fn current_hosts(&self) -> Result<Reading, Failure> {
+        Ok(muster_engine::current_hosts(self.store.cluster(&self.name).await?.as_ref(), &self.providers))
     }
 
     /// The name of the node that a user means: see `HostNames::node`.

@@ -1,5 +1,6 @@
 //! The trait through which operations tell their caller what happens, and ask questions.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +42,8 @@ pub enum Report<'a> {
     Diagnostics { diagnostics: &'a [Diagnostic], sources: &'a SourceMap },
     /// The plan that is about to be confirmed or carried out, and the time that it usually takes.
     Planned { plan: &'a Plan, has_question: bool, usually: Option<Duration> },
-    /// The nodes of the next run that are on existing hosts, which are added and released instead of created and removed.
-    OnHosts(&'a [NodeName]),
+    /// The existing hosts of the nodes that the command works on. They are added and released instead of created and removed.
+    OnHosts(&'a BTreeMap<NodeName, String>),
     /// A run has ended. `operation` is `None` if it has applied a plan.
     RunEnded { end: &'a RunEnd, operation: Option<NodeOperation> },
 }

@@ -60,7 +60,8 @@ impl Changes {
                 let usually =
                     usually.map(|time| format!("  (usually {})", duration(time.as_millis()))).unwrap_or_default();
                 let end = format!("  {phase}  {}{usually}", one_line(why)).trim_end().to_owned();
-                self.of_node(node, String::new(), end, progress)
+                let host = printer.other_host(node).map(|host| format!("  (host {host})")).unwrap_or_default();
+                self.of_node(node, String::new(), end, progress).map(|line| line + &host)
             }
             EventBody::Warning { node: Some(node), message } => {
                 let start = format!("{} ", printer.tone("warning:", Tone::Busy));
@@ -215,7 +216,7 @@ mod tests {
     fn many_nodes_with_the_same_change_share_a_line() {
         let (mut progress, printer) = (RunProgress::new(UsualDurations::default()), Printer::new(Format::Text));
         let nodes: Vec<NodeName> = (1..=200).map(|number| format!("n{number}").parse().unwrap()).collect();
-        printer.set_on_hosts(&nodes[..199]);
+        printer.set_on_hosts(&nodes[..199].iter().map(|node| (node.clone(), format!("host-of-{node}"))).collect());
         for node in &nodes {
             progress.take(&phase(node.as_str(), Phase::Planned, ""));
         }

@@ -92,7 +92,8 @@ fn states<'a>(busy: &[(&NodeName, &'a Seen)], printer: &Printer) -> Vec<State<'a
             None => states.push((State { nodes: String::new(), count: 0, phase, seen }, vec![node.as_str()])),
         }
     }
-    states.into_iter().map(|(state, nodes)| State { count: nodes.len(), nodes: fold_names(nodes), ..state }).collect()
+    let names = |nodes: Vec<&str>| if let [node] = nodes[..] { printer.with_host(node) } else { fold_names(nodes) };
+    states.into_iter().map(|(state, nodes)| State { count: nodes.len(), nodes: names(nodes), ..state }).collect()
 }
 
 /// Shortens the name so that there is room for the progress.

@@ -132,16 +132,18 @@ fn accounts_with(outcome: &Outcome, draining: &str, printer: &Printer) {
         });
         printer.line(&table(printer, &["NODES", "PHASE", "TOOK", "WHY"], rows));
     } else if !outcome.nodes.is_empty() {
+        let address = |node: &NodeOutcome| node.addresses.first().map(ToString::to_string).unwrap_or_default();
+        let host = |node: &NodeOutcome| printer.other_host(&node.name).filter(|host| *host != address(node));
+        let shows_hosts = outcome.nodes.iter().any(|node| host(node).is_some());
         let rows = outcome.nodes.iter().map(|node| {
-            vec![
-                node.name.to_string(),
-                word(node.phase),
-                node.addresses.first().map(ToString::to_string).unwrap_or_default(),
-                duration(node.took.as_millis()),
-                node.reason.clone(),
-            ]
+            let mut row = vec![node.name.to_string(), word(node.phase), address(node)];
+            row.extend(shows_hosts.then(|| host(node).unwrap_or_default()));
+            row.extend([duration(node.took.as_millis()), node.reason.clone()]);
+            row
         });
-        printer.line(&table(printer, &["NODE", "PHASE", "ADDRESS", "TOOK", "WHY"], rows));
+        let mut titles = vec!["NODE", "PHASE", "ADDRESS", "HOST", "TOOK", "WHY"];
+        titles.retain(|title| shows_hosts || *title != "HOST");
+        printer.line(&table(printer, &titles, rows));
     }
     // Repeats the warnings, which may have scrolled away, or may not be in the file that the result goes to.
     for warning in folded_warnings(outcome) {

@@ -2,7 +2,7 @@
 //! interpret them; only `raw`, `raw_error` and `data` write bytes unchanged.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -48,8 +48,8 @@ pub struct Printer {
     /// The folder that contains the files of a remote client. It is removed from paths, so that the client's users see
     /// their own paths.
     upload_root: Option<String>,
-    /// The nodes of the current run that are on existing hosts. Clones share it.
-    on_hosts: Arc<Mutex<BTreeSet<NodeName>>>,
+    /// The existing hosts of the nodes that the command works on. Clones share it.
+    on_hosts: Arc<Mutex<BTreeMap<NodeName, String>>>,
 }
 
 /// The document that any command prints when it fails, except for mistakes in a file: those are printed as by `validate`.
@@ -98,12 +98,23 @@ impl Printer {
         }
     }
 
-    pub(crate) fn set_on_hosts(&self, nodes: &[NodeName]) {
-        *self.on_hosts.lock() = nodes.iter().cloned().collect();
+    pub(crate) fn set_on_hosts(&self, hosts: &BTreeMap<NodeName, String>) {
+        self.on_hosts.lock().clone_from(hosts);
     }
 
     pub(crate) fn is_on_host(&self, node: &NodeName) -> bool {
-        self.on_hosts.lock().contains(node)
+        self.on_hosts.lock().contains_key(node)
+    }
+
+    /// The host of a node, unless the node has its name.
+    pub(crate) fn other_host(&self, node: &NodeName) -> Option<String> {
+        self.on_hosts.lock().get(node).filter(|host| host.split('.').next() != Some(node.as_str())).cloned()
+    }
+
+    /// `web-1 (n3)` for a node whose host has another name.
+    pub fn with_host(&self, node: &str) -> String {
+        let host = node.parse().ok().and_then(|node| self.other_host(&node));
+        host.map_or_else(|| node.to_owned(), |host| format!("{node} ({host})"))
     }
 
     /// An existing host is neither created, booted nor removed when it joins or leaves.

@@ -93,7 +93,9 @@ impl Edit<'_> {
         let new = items.iter().filter(|item| !self.had(item));
         let new: Vec<&str> =
             new.filter_map(|item| if let Item::Package(name) = item { Some(name.as_str()) } else { None }).collect();
-        if new.is_empty() { "installs the listed packages".to_owned() } else { format!("installs {}", new.join(", ")) }
+        // A host may have had them before the cluster.
+        let names = if new.is_empty() { "the listed packages".to_owned() } else { new.join(", ") };
+        format!("installs {names} if missing")
     }
 }
 
@@ -124,7 +126,7 @@ mod tests {
             ("users: [{ name: bob }]", "users: [{ name: bob, shell: /bin/sh }]", "updates user bob"),
             ("timezone: UTC", &format!("{MOTD}\nusers: [{{ name: ann }}]"), "adds user ann; writes /etc/motd"),
             (MOTD, &MOTD.replace("one", "two"), "changes /etc/motd"),
-            ("packages: [vim]", "packages: [vim, htop]", "installs htop"),
+            ("packages: [vim]", "packages: [vim, htop]", "installs htop if missing"),
             (MOTD, "timezone: UTC", "sets the time zone"),
             ("runcmd: [date]", "runcmd: [date, echo secret]", "runs runcmd[1]"),
         ] {

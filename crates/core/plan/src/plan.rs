@@ -65,10 +65,10 @@ pub struct Action {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     /// The name of its existing host, for people.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_name: Option<String>,
-    /// What the steps do, for people; empty if that is unknown.
-    #[serde(skip)]
+    /// What the steps do, for people; missing if that is unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
     /// Whether this removes a surplus machine: the node itself has another action.
     pub extra: bool,
@@ -175,6 +175,9 @@ pub struct Plan {
     /// The ports that answer other machines without a login after the run, whether it changes them or not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     open_ports: Vec<OpenPort>,
+    /// Those that an earlier run has named.
+    #[serde(skip)]
+    known_ports: Vec<OpenPort>,
     /// What is no longer in the file, and stays on the nodes after the run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     kept: Vec<KeptItem>,
@@ -211,6 +214,7 @@ impl Plan {
             clouds: Vec::new(),
             rollouts: Vec::new(),
             open_ports: Vec::new(),
+            known_ports: Vec::new(),
             kept: Vec::new(),
             kept_before: Vec::new(),
         };
@@ -247,7 +251,7 @@ impl Plan {
         self
     }
 
-    /// Tells people which nodes are on existing hosts. It changes neither the JSON form nor the hash.
+    /// Tells people which nodes are on existing hosts. It does not change the hash.
     pub fn with_host_names(mut self, host_of: impl Fn(&Action) -> Option<String>) -> Self {
         for action in &mut self.actions {
             action.host_name = host_of(action);
@@ -273,8 +277,8 @@ impl Plan {
     }
 
     /// They follow from the file, and are not part of the hash.
-    pub fn with_open_ports(self, open_ports: Vec<OpenPort>) -> Self {
-        Self { open_ports, ..self }
+    pub fn with_open_ports(self, open_ports: Vec<OpenPort>, known_ports: Vec<OpenPort>) -> Self {
+        Self { open_ports, known_ports, ..self }
     }
 
     /// They do not change, and are not part of the hash.
@@ -305,8 +309,9 @@ impl Plan {
         &self.kept
     }
 
-    pub fn open_ports(&self) -> &[OpenPort] {
-        &self.open_ports
+    /// The open ports that are not known from an earlier run.
+    pub fn new_ports(&self) -> impl Iterator<Item = &OpenPort> {
+        self.open_ports.iter().filter(|port| !self.known_ports.contains(port))
     }
 
     pub fn cluster(&self) -> &ClusterName {
@@ -391,11 +396,17 @@ impl Plan {
     }
 
     /// A plan that changes only nodes has the hash that it had in version 0.2, so that saved plans stay valid. The risk of an
-    /// action follows from its verb, and its host from the file.
+    /// action follows from its verb, its host from the file, and its effects from its steps.
     pub fn hash_of_entries(&self) -> String {
         const SERIALISABLE: &str = "names, strings and lists of them always serialise to JSON";
-        let actions: Vec<Action> =
-            self.actions.iter().map(|action| Action { risk: Risk::NONE, host: None, ..action.clone() }).collect();
+        let as_released = |action: &Action| Action {
+            risk: Risk::NONE,
+            host: None,
+            host_name: None,
+            effects: Vec::new(),
+            ..action.clone()
+        };
+        let actions: Vec<Action> = self.actions.iter().map(as_released).collect();
         let nodes = (PLAN_VERSION, &self.cluster, &self.provider, &self.images, actions);
         let mut content = serde_json::to_vec(&nodes).expect(SERIALISABLE);
         if !self.changes.is_empty() || !self.clouds.is_empty() {

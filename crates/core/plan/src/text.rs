@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use muster_types::{NodeName, fold, fold_names};
+use muster_types::{NodeName, ResourceKind, fold, fold_names};
 
 use crate::{Action, CloudSummary, OpenPort, Plan, ResourceChange, ResourceVerb, Summary, Verb};
 
@@ -22,10 +22,10 @@ impl fmt::Display for Plan {
         if let Some(kept) = self.newly_kept() {
             write!(f, "\n\n{kept}")?;
         }
-        if !self.open_ports().is_empty() {
+        if self.new_ports().next().is_some() {
             f.write_str("\n\nThese ports answer other machines without a login:")?;
         }
-        self.open_ports().iter().try_for_each(|port| write!(f, "\n  !   {port}"))
+        self.new_ports().try_for_each(|port| write!(f, "\n  !   {port}"))
     }
 }
 
@@ -117,7 +117,24 @@ impl ResourceChange {
             _ if self.risk.is_none() => String::new(),
             _ => format!(" ({})", self.risk.describe()),
         };
-        format!("{}{place}: {}{remark}", self.title(), self.reason)
+        let Some(item) = self.item_in_words() else {
+            return format!("{}{place}: {}{remark}", self.title(), self.reason);
+        };
+        let verb = if self.verb == ResourceVerb::Remove { "undo" } else { self.verb.as_str() };
+        format!("{verb} {item}{place}: {}{remark}", self.reason)
+    }
+
+    /// `file /etc/motd` for the item of a configuration whose name is `file:/etc/motd`.
+    fn item_in_words(&self) -> Option<String> {
+        let (kind, name) = self.name.split_once(':').filter(|_| self.kind == ResourceKind::Configuration)?;
+        match kind {
+            "line" | "lines" => Some(format!("lines of {}", name.rsplit_once(':').map_or(name, |(path, _hash)| path))),
+            "mode" | "owner" | "absence" | "hold" | "password" | "shell" => Some(format!("{kind} of {name}")),
+            _ if kind.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_') => {
+                Some(format!("{} {name}", kind.replace('_', " ")))
+            }
+            _ => None,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `muster exec`: runs a command on one or more nodes, and reports the result of each.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -127,8 +128,12 @@ fn execution(args: &Args) -> Execution {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let open = |names: &[String]| -> Arc<dyn OutputSink> {
-        let width = names.iter().map(String::len).max().unwrap_or(0);
-        Arc::new(ExecPrinter { printer: context.printer.clone(), machines: names.len(), width })
+        // Scripts rely on a single word before each line.
+        let is_terminal = std::io::stdout().is_terminal();
+        let label = |name: &String| if is_terminal { context.printer.with_host(name) } else { name.clone() };
+        let labels: BTreeMap<String, String> = names.iter().map(|name| (name.clone(), label(name))).collect();
+        let width = labels.values().map(String::len).max().unwrap_or(0);
+        Arc::new(ExecPrinter { printer: context.printer.clone(), labels, width })
     };
     conclude(&perform(args, &open, context).await?, context)
 }
@@ -154,8 +159,9 @@ impl<'a> ExecResult<'a> {
 
 struct ExecPrinter {
     printer: Printer,
-    machines: usize,
-    /// Of the longest name.
+    /// What stands before the lines of each machine, by its name.
+    labels: BTreeMap<String, String>,
+    /// Of the longest label.
     width: usize,
 }
 
@@ -163,7 +169,7 @@ impl OutputSink for ExecPrinter {
     fn delivery(&self) -> Delivery {
         match self.printer.format {
             Format::Json => Delivery::Result,
-            Format::Text if self.machines == 1 => Delivery::Bytes,
+            Format::Text if self.labels.len() == 1 => Delivery::Bytes,
             Format::Text | Format::JsonLines => Delivery::Lines,
         }
     }
@@ -173,8 +179,8 @@ impl OutputSink for ExecPrinter {
     }
 
     fn line(&self, node: &str, stream: LogStream, text: &str, goes_on: bool) {
-        let Self { printer, width, .. } = self;
-        let name = format!("{node:<width$}");
+        let Self { printer, labels, width } = self;
+        let name = format!("{:<width$}", labels.get(node).map_or(node, String::as_str));
         if !printer.is_text() {
             // Names and strings can always be serialised.
             printer.json_line(&Line::Output { v: EVENT_VERSION, node, stream, text, goes_on }).ok();

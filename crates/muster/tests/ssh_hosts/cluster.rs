@@ -94,6 +94,12 @@ fn commands_take_the_names_of_hosts_and_groups() {
     assert_eq!(hidden.stdout, "a3\n");
     assert_says(&hidden, &["warning: `web-1` means the node of that name", "for that host, write `web-3`"]);
     assert_says(&lab.muster("status").success(), &["HOST", "core.example.org"]);
+    assert_eq!(lab.muster("status --json").success().json()["nodes"][0]["host"], "a3");
+    lab.sandbox.write("terminal.py", include_str!("terminal.py"));
+    let program = lab.sandbox.program().to_str().unwrap();
+    let in_terminal = lab.run(&["python3", "terminal.py", "", program, "exec", "web", "--", "hostname"]).success();
+    assert_says(&in_terminal, &["web-1 (a3)", "web-2 (core.example.org)"]);
+    assert!(lab.muster("exec web -- hostname").success().stdout.contains("web-1  a3\n"));
     assert_eq!(lab.muster("explain web-1 --json").success().json()["host"], "a3");
     assert_says(&lab.muster("explain core").success(), &["web-2: ready", "host: core.example.org"]);
     assert_says(&lab.muster("gossip info a3").success(), &["web-1 (muster"]);
@@ -101,7 +107,13 @@ fn commands_take_the_names_of_hosts_and_groups() {
     assert_says(&lab.muster("audit --node web-1").success(), &["exec a3"]);
     lab.muster("logs core.example.org").success();
     lab.muster("plan --limit a3").success();
-    for line in ["node rm web --yes", "node replace web --yes", "up --yes --allow-destroy web", "up --replace web"] {
+    for line in [
+        "node rm web --yes",
+        "node replace web --yes",
+        "up --yes --allow-destroy web",
+        "up --replace web",
+        "service fence web",
+    ] {
         assert_says(&lab.muster(line).exits(64), &["`web` is a group", "`@web`"]);
     }
     lab.muster("down --yes").success();
@@ -112,7 +124,7 @@ fn a_first_file_has_the_roles_and_users_of_the_hosts() {
     let mut lab = Lab::new(3);
     lab.sandbox = lab.sandbox.with_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
     let login = lab.muster("exec --hosts a1 -- id -un").success().stdout.split_whitespace().last().unwrap().to_owned();
-    lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob");
+    lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob; useradd -u 4105 -e 2001-01-01 gone");
     lab.hosts.run("a2", "useradd -u 4101 ann; useradd -u 4103 bob; useradd -u 4104 -s /usr/sbin/nologin app");
     let written = |file: &str| {
         lab.muster(&format!("fmt --check {file}")).success();
@@ -121,6 +133,7 @@ fn a_first_file_has_the_roles_and_users_of_the_hosts() {
 
     let done = lab.muster("init --name lab --hosts a[1-3] --recipe slurm -o slurm.yaml").success();
     assert_says(&done, &["the user bob is left out, since its ids differ: 4102:4102 on a1, 4103:4103 on a2"]);
+    assert_says(&done, &["the user gone is left out, since it has an expiry date on a1"]);
     let text = written("slurm.yaml");
     for part in [
         "\nedition: 2027 ",
@@ -175,25 +188,69 @@ fn only_new_nodes_are_named_after_their_hosts() {
 #[test]
 fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
     const WARNING: &str = "no backup covers group/pages";
+    const PORT: &str = "@web port 9400";
     let lab = Lab::new(3);
     let describe = |hosts: &str, keys: &str| {
         let data = "keep: false, files: { /srv/pages: { folder: true } }, data: { pages: { paths: /srv/pages } }";
-        lab.describe(&format!("hosts: [{hosts}], {data}, {keys}"));
+        lab.describe_with("gossip: { metrics_port: 9400 }", "", &format!("hosts: [{hosts}], {data}, {keys}"));
     };
     describe("a1, a2, a3", "");
     let new = ["on ssh: add 3", "web-[1-3]  add: new in the file (hosts a[1-3])", WARNING];
     assert_says(&lab.muster("plan").success(), &new);
     let first = lab.muster("up --yes").success();
-    assert_says(&first, &["web-1  adding", WARNING]);
+    assert_says(&first, &["web-1  adding  (host a1)", "HOST", WARNING, PORT]);
     assert!(!first.stderr.contains("creating") && !first.stderr.contains("booting"), "{first}");
 
     describe("a1, a2", "users: { bob: { sudo: 'ALL=(ALL) ALL' } }");
-    let edit = ["release 1", "(hosts a[1-2]; adds user bob, with sudo)", "web-3      release: ", "(host a3", WARNING];
+    let edit =
+        ["release 1", "(hosts a[1-2]; adds user bob, with sudo)", "web-3      release: ", "(host a3", WARNING, PORT];
     assert_says(&lab.muster("plan").success(), &edit);
     let actions = lab.muster("plan --json").success().json()["actions"].clone();
     assert_eq!((&actions[0]["steps"][0], &actions[2]["verb"]), (&"users[bob]".into(), &"remove".into()));
+    assert_eq!(
+        (&actions[0]["effects"][0], &actions[2]["host_name"]),
+        (&"adds user bob, with sudo".into(), &"a3".into())
+    );
     let second = lab.muster("up --yes --allow-destroy a3").success();
     assert_says(&second, &["web-3  releasing", "2 of 2 ready, 1 released", "1 known warning still applies"]);
-    assert!(!second.stderr.contains(WARNING), "{second}");
+    assert!(!second.stderr.contains(WARNING) && !second.stderr.contains(PORT), "{second}");
     assert_says(&lab.muster("down --yes").success(), &["lab: 2 released"]);
+}
+
+#[test]
+fn a_new_host_does_not_become_the_first_node_by_its_name() {
+    let lab = Lab::new(3);
+    let first_after = |hosts: &str| {
+        let files = "files: { /etc/first: '{{ groups.web.nodes[0].name }}' }";
+        lab.describe_with("node_names: hosts", "", &format!("hosts: [{hosts}], {files}"));
+        lab.muster("up --yes").success();
+        lab.muster("plan --detailed-exitcode").success();
+        lab.muster("plan --saved --detailed-exitcode").success();
+        lab.hosts.run("a2", "cat /etc/first")
+    };
+    assert_eq!(first_after("a3, a2"), "a3");
+    assert_eq!(first_after("a1, a2, a3"), "a3");
+    assert_eq!(first_after("10.91.0.13, a2"), "a3");
+    assert_eq!(first_after("10.91.0.11, a2"), "a2");
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
+    let lab = Lab::new(3);
+    lab.describe("hosts: [a1, { address: a2, node: web-2 }]");
+    lab.muster("up --yes").success();
+
+    // The run records the file, but leaves web-2 where it is.
+    lab.describe("hosts: [a1, { address: a3, node: web-2 }], files: { /etc/site: one }");
+    lab.muster("up --yes --limit a1").success();
+    assert_eq!(lab.muster("exec a2 -- hostname").success().stdout, "a2\n");
+    assert_says(&lab.muster("exec a3 -- hostname").exits(64), &["there is no a3"]);
+    assert_eq!(lab.muster("status --json").json()["nodes"][1]["host"], "a2");
+
+    lab.describe_with("node_names: hosts", "", "hosts: [a1, a3]");
+    lab.muster("up --yes --limit a3").success();
+    assert_says(&lab.muster("plan").success(), &["web-2  release: ", "(host a2"]);
+    assert_says(&lab.muster("exec a* -- hostname").success(), &["it does not mean the hosts a[1-2]"]);
+    lab.muster("down --yes").success();
 }

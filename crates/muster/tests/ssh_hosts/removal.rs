@@ -113,7 +113,7 @@ fn an_absent_file_returns_with_its_attributes_and_a_folder_is_refused() {
     assert_says(&lab.muster("up").exits(1), &["nothing was changed", "/data is a folder"]);
 
     lab.describe_with(EDITION, "", "hosts: [a1], files: { /etc/site.conf: { absent: true } }");
-    assert_says(&lab.muster("up --yes").success(), &["absence:/etc/link"]);
+    assert_says(&lab.muster("up --yes").success(), &["undo absence of /etc/link"]);
     lab.hosts.run("a1", "test -L /etc/link");
     assert_says(&lab.muster("down --yes").success(), &["nothing is left"]);
     assert_eq!(state(), before);

@@ -129,9 +129,23 @@ pub struct Reading {
     /// The names that these machines have in inventories, where they differ from their addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host_names: BTreeMap<NodeName, String>,
+    /// The first node of each group that has had nodes named after their hosts. Their names give no lasting order.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub first_nodes: BTreeMap<GroupName, NodeName>,
 }
 
 impl Reading {
+    /// These options, with what `other` knows about the nodes on existing machines.
+    pub fn with_hosts_of(self, other: &Self) -> Self {
+        let Self { hosts, host_names, first_nodes, .. } = other.clone();
+        Self { hosts, host_names, first_nodes, ..self }
+    }
+
+    /// `host_of` for each node that has one.
+    pub fn named_hosts(&self) -> BTreeMap<NodeName, String> {
+        self.hosts.keys().filter_map(|node| Some((node.clone(), self.host_of(node)?.to_owned()))).collect()
+    }
+
     /// What people call the existing machine of a node. Machines that boot from the network have no such name.
     pub fn host_of(&self, node: &NodeName) -> Option<&str> {
         let host = self.host_names.get(node).or_else(|| self.hosts.get(node))?;

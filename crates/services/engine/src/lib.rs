@@ -33,7 +33,7 @@ pub use engine::Engine;
 pub use error::EngineError;
 pub use expiry::{ExpiryChange, ExpiryReason};
 pub use inspect::health::{ClusterHealth, HealthDecision};
-pub use inspect::observe::{CLUSTER_TAG, GROUP_TAG, NODE_TAG, owner_tag, volumes_of};
+pub use inspect::observe::{CLUSTER_TAG, GROUP_TAG, NODE_TAG, current_hosts, owner_tag, volumes_of};
 pub use inspect::preconditions::Preconditions;
 pub use inspect::protection::holds_data;
 pub use lease::{Clock, SystemClock};

@@ -217,7 +217,7 @@ fn users_of_recipe(users: &[User], context: &Context) -> String {
     for user in users {
         let Some(obstacle) = &user.obstacle else { continue };
         writeln!(text, "# Left out, since {obstacle}: {}", entry(user)).ok();
-        let hint = "give the account a name and ids that are the same on all hosts, and add it to `users`";
+        let hint = "if this person is to use the cluster, correct that on the hosts, and add the account to `users`";
         context.reporter.problem(&format!("the user {} is left out, since {obstacle}", user.name), hint);
     }
 

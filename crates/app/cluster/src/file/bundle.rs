@@ -66,7 +66,7 @@ impl Bundle {
         let (_, text) = compiled.sources.iter().next().unwrap_or_default();
         files.insert(main.clone(), Content(text.into()));
 
-        let mut reading = Reading { hosts: BTreeMap::new(), host_names: BTreeMap::new(), ..compiled.reading.clone() };
+        let mut reading = compiled.reading.clone().with_hosts_of(&Reading::default());
         if let Some(definitions) = &mut reading.definitions {
             *definitions = std::path::absolute(&*definitions)?.display().to_string();
         }
@@ -132,7 +132,7 @@ impl Bundle {
         // The `up` that saved the files was allowed to refer to them.
         context.reach = Some(Reach { root, mounts: true });
 
-        let reading = Reading { hosts: record.reading.hosts.clone(), ..self.reading.clone() };
+        let reading = self.reading.clone().with_hosts_of(&record.reading);
         let mut former = ClusterRecord { reading, ..record.clone() };
         if let Some(definitions) = &mut former.reading.definitions
             && let Some(sent) = ControllerDir::of(&context.paths).sent(Path::new(definitions))
@@ -146,8 +146,8 @@ impl Bundle {
 
         // The store keeps the original paths, which users know.
         compiled.path.clone_from(&record.file);
-        let host_names = std::mem::take(&mut compiled.reading.host_names);
-        compiled.reading = Reading { hosts: former.reading.hosts, host_names, ..self.reading.clone() };
+        compiled.reading =
+            Reading { hosts: former.reading.hosts, ..self.reading.clone().with_hosts_of(&compiled.reading) };
         Ok(compiled)
     }
 }

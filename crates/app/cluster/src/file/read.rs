@@ -130,12 +130,12 @@ impl Context {
         file: &Path,
         retained: Retained,
     ) -> Result<Compiled, Failure> {
-        let Reading { definitions, image, name, profiles, provider: choice, hosts, .. } = record.reading.clone();
+        let Reading { definitions, image, name, profiles, provider: choice, .. } = record.reading.clone();
         let (provider, nodes) = (choice.overriding(&record.provider), definitions.map(PathBuf::from));
         let reading = ReadOptions { provider, nodes, profiles, image, name, retained, ..ReadOptions::default() };
         let mut compiled = self.compile(Some(file), &reading)?;
         compiled.reading.provider = choice;
-        compiled.keep_hosts(&hosts);
+        compiled.keep_recorded(&record.reading);
         Ok(compiled)
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_app::report::Reporter;
 use muster_spec::short_host_name;
 use muster_store::Reading;
-use muster_types::{Aliases, Candidate, NodeName, NodeSet, Unknown};
+use muster_types::{Aliases, Candidate, NodeName, NodeSet, Unknown, fold_names};
 
 /// The names of the existing hosts of a cluster.
 #[derive(Debug, Default)]
@@ -51,6 +51,26 @@ impl HostNames {
                 self.warn_if_hidden(name, reporter);
             }
         }
+        let left_out = set.hosts_left_out(candidates, &self.nodes);
+        if !left_out.is_empty() {
+            reporter.problem(
+                &format!("the pattern fits the names of nodes, so it does not mean the hosts {}", fold_names(left_out)),
+                "write out their names if you mean them too",
+            );
+        }
+        if accepts_groups {
+            self.warn_of_hidden_groups(set, candidates, reporter);
+        }
+        self.select_quietly(set, candidates, accepts_groups)
+    }
+
+    /// The same without warnings.
+    pub fn select_quietly<'a>(
+        &self,
+        set: &NodeSet,
+        candidates: &[Candidate<'a>],
+        accepts_groups: bool,
+    ) -> Result<Vec<&'a str>, Unknown> {
         let aliases = Aliases { hosts: &self.nodes, accepts_groups };
         set.select_from(candidates).or_else(|_| set.without_aliases(candidates, aliases).select_from(candidates))
     }
@@ -73,6 +93,18 @@ impl HostNames {
     pub fn of_node<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a str> {
         let hosts = self.nodes.iter().filter(|(_, nodes)| nodes.iter().any(|other| other == node.as_str()));
         hosts.map(|(name, _)| name.as_str())
+    }
+
+    fn warn_of_hidden_groups(&self, set: &NodeSet, candidates: &[Candidate<'_>], reporter: &dyn Reporter) {
+        for name in set.written_names() {
+            let Some(on_host) = self.nodes.get(name) else { continue };
+            if candidates.iter().any(|node| node.group == name && !on_host.iter().any(|other| other == node.name)) {
+                reporter.problem(
+                    &format!("`{name}` means the host of that name, not the group"),
+                    &format!("for the group, write `@{name}`"),
+                );
+            }
+        }
     }
 
     fn warn_if_hidden(&self, node: &str, reporter: &dyn Reporter) {

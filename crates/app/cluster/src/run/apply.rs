@@ -150,8 +150,9 @@ async fn review<'a>(
     let findings = proposal.facts().findings;
     if let Some(plan) = findings.plan {
         let has_question = findings.confirms_undo || plan.consent(&engine.policy().allow_destroy).question.is_some();
-        let on_hosts = plan.actions().iter().filter(|action| action.host_name.is_some());
-        context.reporter.report(Report::OnHosts(&on_hosts.map(|action| action.node.clone()).collect::<Vec<_>>()));
+        let on_hosts =
+            plan.actions().iter().filter_map(|action| Some((action.node.clone(), action.host_name.clone()?)));
+        context.reporter.report(Report::OnHosts(&on_hosts.collect()));
         context.reporter.report(Report::Planned { plan, has_question, usually: usual_duration(plan, context) });
     }
     Undone::warn(findings.undone, context);

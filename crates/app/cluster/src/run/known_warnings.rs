@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use muster_app::error::Failure;
 use muster_types::ClusterName;
 
 use crate::context::Context;
@@ -25,21 +24,18 @@ pub(super) fn show(warnings: &[String], is_preview: bool, cluster: &ClusterName,
 }
 
 /// After a successful run. A run that changes no node has no warnings about systems, so it forgets none.
-pub(super) fn record(
-    warnings: &[String],
-    changes_nodes: bool,
-    cluster: &ClusterName,
-    context: &Context,
-) -> Result<(), Failure> {
+pub(super) fn record(warnings: &[String], changes_nodes: bool, cluster: &ClusterName, context: &Context) {
     let before = read(cluster, context);
     let mut known: BTreeSet<String> = warnings.iter().cloned().collect();
     if !changes_nodes {
         known.extend(before.iter().cloned());
     }
-    if known != before {
-        context.documents_of(cluster).put_json(DOCUMENT, &known)?;
+    if known != before
+        && let Err(error) = context.documents_of(cluster).put_json(DOCUMENT, &known)
+    {
+        // The run has succeeded, and the warnings are only shown again.
+        tracing::debug!(%error, "cannot record the known warnings");
     }
-    Ok(())
 }
 
 /// If they cannot be read, the warnings are shown again.

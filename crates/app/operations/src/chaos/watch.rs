@@ -121,6 +121,7 @@ mod tests {
             reason: "killed".to_owned(),
             agent: None,
             health: None,
+            host: None,
             peers: None,
             drained: false,
             worker: None,

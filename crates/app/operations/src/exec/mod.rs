@@ -17,6 +17,7 @@ use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::outcome::about_node;
+use muster_app::report::Report;
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
 use muster_cluster::select::select;
@@ -201,6 +202,9 @@ async fn on_nodes(
     context: &Context,
 ) -> Result<Vec<ExecReport>, Failure> {
     let (opened, chosen) = select(nodes, context).await?;
+    if chosen.len() > 1 && context.reporter.wants_details() {
+        context.reporter.report(Report::OnHosts(&opened.host_names().await?));
+    }
     let agents = Arc::new(Agents::new(&opened)?);
     let settings = ExecRequest { command: Vec::new(), env: [].into(), cwd: request.cwd, user: request.user, tty: None };
     let command = Arc::new(NodeCommand { args: request.command, request: settings, timeout: request.timeout });

@@ -34,7 +34,7 @@ pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Fail
         return resources(&opened, subject, context).await;
     };
     let record = opened.store.cluster(&opened.name).await?;
-    let host = record.as_ref().and_then(|record| record.reading.host_of(&name)).map(str::to_owned);
+    let host = opened.host_names().await?.remove(&name);
     let file = match record {
         Some(record) => saved_files::look(&record, context).await,
         None => None,

@@ -71,8 +71,7 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
         hosts.ask_password(&[], listed).await?;
     }
     if let Some(ClusterRecord { reading, .. }) = &record {
-        let on_hosts: Vec<_> = reading.hosts.keys().filter(|node| reading.host_of(node).is_some()).cloned().collect();
-        context.reporter.report(Report::OnHosts(&on_hosts));
+        context.reporter.report(Report::OnHosts(&reading.named_hosts()));
     }
     let interrupt = context.reporter.resumable(&format!("muster down {name}"))?;
     let mut remains = Vec::new();

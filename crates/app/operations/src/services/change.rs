@@ -33,7 +33,10 @@ pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceL
             let compiled = file::compile_saved(context).await?;
             Box::pin(client.add(&compiled, &name, *definition)).await?;
         }
-        ServiceChange::Move { name, node } => Box::pin(client.relocate(&name, &node)).await?,
+        ServiceChange::Move { name, node } => {
+            let node = opened.node_called(&node).await?;
+            Box::pin(client.relocate(&name, &node)).await?;
+        }
         ServiceChange::Stop { name } => Box::pin(client.stop(&name)).await?,
         ServiceChange::Start { name } => Box::pin(client.start(&name)).await?,
         ServiceChange::Restart { name } => Box::pin(client.restart(&name)).await?,
@@ -48,7 +51,11 @@ pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceL
         ServiceChange::Recover { voters } => {
             let set = NodeSet::parse(&voters).map_err(wrong)?;
             let unnamed = || Failure::usage("lost voters must be named", "write them as in head-[1-2]");
-            client.confirmed_off = set.names().ok_or_else(unnamed)?.into_iter().map(str::to_owned).collect();
+            let mut lost = Vec::new();
+            for name in set.names().ok_or_else(unnamed)? {
+                lost.push(opened.node_called(name).await?);
+            }
+            client.confirmed_off = lost.into_iter().collect();
             let compiled = file::compile_saved(context).await?;
             Box::pin(client.refresh(&compiled)).await?;
         }

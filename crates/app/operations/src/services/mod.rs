@@ -13,7 +13,7 @@ use muster_cluster::open::EngineOptions;
 use muster_cluster::resources::services::conditions as health;
 use muster_cluster::run::services::{FailoverTime, ServiceClient};
 use muster_cluster::run::{self, Consent, FenceGoal, Goal, Initiator, Progress};
-use muster_cluster::select::choose;
+use muster_cluster::select::{Groups, choose_records};
 use muster_cluster::{file, lease};
 use muster_engine::Drain;
 use muster_failover::{LOG_MARK, base_name};
@@ -151,7 +151,7 @@ fn fence_of(line: &str) -> Option<u64> {
 async fn power_off(nodes: &str, context: &Context) -> Result<(), Failure> {
     let cluster = &file::open_applied(context, None, None).await?;
     let opened = &cluster.opened;
-    let nodes = &choose(nodes, opened).await?.into_iter().map(|node| node.name).collect();
+    let nodes = &choose_records(nodes, Groups::Marked, opened).await?.into_iter().map(|node| node.name).collect();
     let mut ready = opened.engine("service fence", EngineOptions { drain: Drain::Skip, ..EngineOptions::default() })?;
     lease::take(&ready.engine, &opened.name, context).await?;
 

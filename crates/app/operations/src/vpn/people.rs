@@ -80,7 +80,11 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
     let AddRequest { name, hub, key, owner, expires_at } = request;
     let open = OpenVpn::open(context).await?;
     let permit = open.admission(context).await?;
-    let mut hubs = open.network.hubs().filter(|(name, _)| hub.as_ref().is_none_or(|hub| hub == *name));
+    let hub = match hub {
+        Some(name) => Some(open.opened.node_called(name.as_str()).await?),
+        None => None,
+    };
+    let mut hubs = open.network.hubs().filter(|(name, _)| hub.as_ref().is_none_or(|hub| hub == name.as_str()));
     let found = hubs.find_map(|(name, member)| Some((name, member.tunnel.as_ref()?)));
     let Some((hub, tunnel, endpoint)) = found.and_then(|(hub, tunnel)| Some((hub, tunnel, tunnel.endpoints.first()?)))
     else {

@@ -26,6 +26,24 @@ impl NodeSet {
         }
     }
 
+    /// The hosts that fit a pattern, but whose nodes it does not select, since it also fits the names of other nodes.
+    pub fn hosts_left_out<'a>(
+        &self,
+        nodes: &[Candidate<'_>],
+        hosts: &'a BTreeMap<String, Vec<String>>,
+    ) -> Vec<&'a str> {
+        let mut left_out = Vec::new();
+        for term in iter::once(&self.first).chain(self.rest.iter().map(|(_, term)| term)) {
+            let Term::Globs(globs) = term else { continue };
+            let fits = |name: &str| globs.iter().any(|glob| glob.fits(name));
+            if nodes.iter().any(|node| fits(node.name)) {
+                let others = hosts.iter().filter(|(host, on_it)| fits(host) && !on_it.iter().any(|node| fits(node)));
+                left_out.extend(others.map(|(host, _)| host.as_str()));
+            }
+        }
+        left_out
+    }
+
     /// The names that are written out, whether they are added or taken away.
     pub fn written_names(&self) -> impl Iterator<Item = &str> {
         iter::once(&self.first).chain(self.rest.iter().map(|(_, term)| term)).filter_map(Term::own).flatten()

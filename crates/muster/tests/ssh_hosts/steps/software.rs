@@ -14,7 +14,7 @@ fn software_of_a_recipe_is_updated_repaired_and_removed() {
     lab.publish_software();
     lab.recipe("tools", &lab.software(1), &[]);
     assert_says(&lab.up_with("recipe: tools").exits(1), &["apt would remove nftables"]);
-    assert_says(&lab.muster("up --yes").success(), &["package:nftables"]);
+    assert_says(&lab.muster("up --yes").success(), &["package nftables"]);
     assert_eq!(lab.ask(VERSIONS), "1 1 installed");
 
     lab.ask("cd /opt/app; echo edited > notes-1; touch upload");
@@ -60,8 +60,8 @@ fn a_package_goes_down_as_well_as_up_and_gets_its_own_configuration_back() {
     };
     let both = "/etc/first.conf: ours, /etc/later.conf: ours";
 
-    assert_says(&up(1, "/etc/first.conf: ours"), &["package:nftables", "removes it"]);
-    assert_says(&up(2, both), &["package:cron", "removes it"]);
+    assert_says(&up(1, "/etc/first.conf: ours"), &["package nftables", "removes it"]);
+    assert_says(&up(2, both), &["package cron", "removes it"]);
     up(2, "");
     assert_eq!(lab.ask("cat /etc/first.conf* /etc/later.conf*"), "22");
 

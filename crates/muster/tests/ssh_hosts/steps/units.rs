@@ -91,7 +91,7 @@ fn every_type_of_unit_follows_its_files_and_returns_to_its_former_state() {
     let refused = lab.up_with("recipe: [web, wiki]");
     assert_says(&refused, &["`units` stops the SSH server", "nothing was changed"]);
 
-    assert_says(&lab.up_with("").success(), &["reload:nginx.service"]);
+    assert_says(&lab.up_with("").success(), &["reload nginx.service"]);
     lab.wait_for_sites("");
     assert_eq!(lab.ask("systemctl is-active nginx; find /etc/systemd -name muster-configured.conf"), "active");
 }

@@ -152,6 +152,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         stretched_passwords: StretchedPasswords::default(),
         derived: None,
         reading: reading(options),
+        former_first_nodes: BTreeMap::new(),
         folders: folders.clone(),
         earlier: BTreeMap::new(),
         left_earlier: BTreeMap::new(),

@@ -381,6 +381,8 @@ pub(super) fn joined(groups: &[Arc<GroupValue>]) -> Vec<Arc<NodeValue>> {
 /// Settings of a group in the file.
 pub(super) struct GroupFrame<'a> {
     pub(super) spec: &'a GroupSpec,
+    /// The node that comes before the others, whatever its name is.
+    pub(super) first: Option<&'a NodeName>,
     pub(super) ports: &'a Arc<[u16]>,
     pub(super) listening: &'a Arc<Listening>,
     pub(super) volumes: &'a [muster_volume::Definition],
@@ -424,7 +426,7 @@ impl ClusterView {
         for (name, member) in members.0.iter() {
             of_group.entry(&member.group).or_default().push(Arc::new(NodeValue::new(name.clone(), member, &view)));
         }
-        for GroupFrame { spec, ports, listening, volumes } in groups {
+        for GroupFrame { spec, first, ports, listening, volumes } in groups {
             let name = &spec.name;
             let mut nodes = of_group.remove(name).unwrap_or_default();
             let prefix = spec.prefix().clone();
@@ -432,7 +434,8 @@ impl ClusterView {
                 nodes.sort_by(|one, other| natural_order(one.name.as_str(), other.name.as_str()));
             }
             // A host that moves into the group does not become its first node.
-            nodes.sort_by_cached_key(|node| (node.name.group() != prefix, node.name.index()));
+            nodes
+                .sort_by_cached_key(|node| (Some(&node.name) != first, node.name.group() != prefix, node.name.index()));
             for node in &nodes {
                 view.nodes_by_name.insert(node.name.to_string(), view.nodes.len());
                 view.nodes.push(Arc::clone(node));

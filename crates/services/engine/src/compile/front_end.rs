@@ -123,6 +123,7 @@ impl<'a> ClusterBuilder<'a> {
             inventories: Vec::new(),
             kept_profiles: Vec::new(),
             reading: Reading { definitions: self.definitions, ..reading(self.options) },
+            former_first_nodes: BTreeMap::new(),
             folders: Folders::default(),
             earlier: BTreeMap::new(),
             left_earlier: BTreeMap::new(),

@@ -132,6 +132,8 @@ pub struct Compiled {
     derived: Option<render::derived::DerivedSecrets>,
     /// The options with which it was read.
     pub reading: Reading,
+    /// The `first_nodes` that the cluster has recorded.
+    former_first_nodes: BTreeMap<GroupName, NodeName>,
     folders: Folders,
     /// Nodes that get the configuration of an earlier file instead.
     pub(crate) earlier: BTreeMap<NodeName, Rendered>,

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use muster_plan::{Assignment, MachineState as Planned, Observed, Recorded};
 use muster_provider::{Machine, MachineState, Status, Tags};
 use muster_stdx::{Backoff, chain};
-use muster_store::{ClusterRecord, Drained, Intent, IntentAction, NodeRecord};
+use muster_store::{ClusterRecord, Drained, Intent, IntentAction, NodeRecord, Reading};
 use muster_types::{ClusterName, GroupName, MachineId, NodeName, Phase};
 use sha2::{Digest as _, Sha256};
 
@@ -22,6 +22,23 @@ pub const CLUSTER_TAG: &str = "muster.cluster";
 pub fn volumes_of(record: &NodeRecord) -> BTreeMap<String, muster_types::VolumeIdentity> {
     let configured = || Some(muster_volume::configured(record.document.as_ref()?.expose(), &record.name));
     record.data.volumes.clone().or_else(configured).unwrap_or_default()
+}
+
+/// The hosts that the nodes are on now. A cluster records the hosts of its file when a run begins, so after a failed or
+/// limited run, a node may still be on a host that the file has dropped. The provider knows those.
+pub fn current_hosts(cluster: Option<&ClusterRecord>, providers: &Providers) -> Reading {
+    let mut reading = cluster.map(|cluster| cluster.reading.clone()).unwrap_or_default();
+    let recorded = providers.existing_hosts().and_then(|hosts| hosts.recorded().ok()).unwrap_or_default();
+    for (address, node) in recorded {
+        let Some(node) = node else { continue };
+        let is_there =
+            |place: &String| place.strip_prefix(&address).is_some_and(|rest| rest.is_empty() || rest.starts_with(':'));
+        if !reading.hosts.get(&node).is_some_and(is_there) {
+            reading.host_names.remove(&node);
+            reading.hosts.insert(node, address);
+        }
+    }
+    reading
 }
 
 /// The name of a machine's node without its number. That is its group, unless the file has renamed the group.

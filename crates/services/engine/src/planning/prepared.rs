@@ -5,13 +5,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::ops::Deref;
 
-use muster_plan::{Facts, OpenPort, Plan, ResourceChange};
+use muster_plan::{Facts, Plan, ResourceChange};
 use muster_recipe::System;
 use muster_types::{Generation, NodeName};
 
 use crate::agents::link::Replies;
-use crate::compile::DesiredNode;
-use crate::compile::OtherAddresses;
+use crate::compile::{Compiled, DesiredNode, OtherAddresses};
 use crate::inspect::observe::Observation;
 use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
@@ -21,6 +20,7 @@ use crate::planning::change_rules::together::Together;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::recovery::lineage::NewerOwner;
+use crate::report::file_changes::guessed;
 use crate::resources::orders::Orders;
 use crate::run::rollout::state::Rollout;
 
@@ -92,9 +92,11 @@ impl Prepared {
         Self { plan: self.plan.bound_to(content, from_version), ..self }
     }
 
-    /// Names the ports that answer without a login.
-    pub fn with_open_ports(self, ports: Vec<OpenPort>) -> Self {
-        Self { plan: self.plan.with_open_ports(ports), ..self }
+    /// Names the ports that answer without a login. Its text leaves out those of the file `known`.
+    pub fn with_open_ports(self, file: &Compiled, known: Option<&Compiled>) -> Self {
+        let ports = file.open_ports_with(&guessed(&self, 2));
+        let known = known.map(Compiled::open_ports).unwrap_or_default();
+        Self { plan: self.plan.with_open_ports(ports, known), ..self }
     }
 }
 

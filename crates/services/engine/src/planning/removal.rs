@@ -4,7 +4,7 @@ use muster_plan::{Action, Plan, Policy};
 use muster_store::Reading;
 use muster_types::{ClusterName, Generation};
 
-use crate::inspect::observe::{Observation, observe};
+use crate::inspect::observe::{Observation, current_hosts, observe};
 use crate::resources::resource::RemovalInputs;
 use crate::{DesiredState, Engine, EngineError, planning, resources};
 
@@ -62,7 +62,8 @@ impl Engine {
             actions.push(Action { reason: reason.to_owned(), protected: false, ..action.clone() });
         }
         let plan = Plan::of_removal(cluster.clone(), providers, actions);
-        let plan = planning::wording::with_host_names(plan, &Reading::default(), &observation);
+        let current = current_hosts(observation.cluster.as_ref(), &config.providers);
+        let plan = planning::wording::with_host_names(plan, &Reading::default(), &current);
 
         let desired = applied.map(|applied| planning::recorded_nodes(applied, &observation)).unwrap_or_default();
         let inputs = RemovalInputs { config, observation: &observation, plan: &plan, is_preview, desired: &desired };

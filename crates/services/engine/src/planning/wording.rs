@@ -7,7 +7,6 @@ use muster_plan::{Action, Plan, Verb};
 use muster_store::Reading;
 use muster_types::NodeName;
 
-use crate::inspect::observe::Observation;
 use crate::report::file_changes::Comparison;
 use crate::{DesiredState, Engine, Prepared};
 
@@ -32,11 +31,10 @@ pub(crate) fn effects(
     edited.into_iter().filter_map(of_node).collect()
 }
 
-/// The hosts of nodes that leave are only in the record.
-pub(crate) fn with_host_names(plan: Plan, file: &Reading, observation: &Observation) -> Plan {
-    let recorded = observation.cluster.as_ref().map(|cluster| &cluster.reading);
+/// The hosts of nodes that leave are only among the `current` ones.
+pub(crate) fn with_host_names(plan: Plan, file: &Reading, current: &Reading) -> Plan {
     plan.with_host_names(|action| {
-        let reading = if action.verb == Verb::Remove { recorded? } else { file };
+        let reading = if action.verb == Verb::Remove { current } else { file };
         reading.host_of(&action.node).map(str::to_owned)
     })
 }

@@ -273,7 +273,7 @@ async fn by_agent(link: &dyn AgentLink, script: &str) -> Result<String, String> 
 }
 
 /// Fills in missing addresses and facts, with values that differ for each seed.
-fn guessed(prepared: &Prepared, seed: u8) -> Members {
+pub(crate) fn guessed(prepared: &Prepared, seed: u8) -> Members {
     let mut members = prepared.known.members.clone();
     for (number, (name, member)) in (1..).zip(members.0.iter_mut()) {
         if member.addresses.is_empty() {

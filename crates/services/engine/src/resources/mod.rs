@@ -26,6 +26,7 @@ use futures_util::future::join_all;
 use muster_api::Condition;
 use muster_plan::ResourceChange;
 
+use crate::inspect::observe::current_hosts;
 use crate::inspect::systems;
 use crate::planning::prepared::Prepared;
 use crate::planning::{moves, wording};
@@ -97,7 +98,8 @@ impl Engine {
         let (effects, reading) = (wording::effects(self, desired_state, &prepared), desired_state.reading());
         let plan = prepared.plan.with_changes(changes).with_clouds(clouds).with_kept(kept, &known);
         let plan = plan.with_hosts(&reading.hosts).with_effects(effects);
-        prepared.plan = wording::with_host_names(plan, &reading, &prepared.observation);
+        let current = current_hosts(prepared.observation.cluster.as_ref(), &self.config.providers);
+        prepared.plan = wording::with_host_names(plan, &reading, &current);
         Ok(prepared)
     }
 }

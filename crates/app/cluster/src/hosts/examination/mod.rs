@@ -20,7 +20,7 @@ use muster_types::{Redacted, host_facts};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::accounts::{Account, Accounts};
+pub use self::accounts::{Account, Accounts, Expiry};
 use self::findings::Answer;
 use crate::context::Context;
 
@@ -138,10 +138,14 @@ async fn examine_host(target: &Target, own: Login, root: Login, recipes: &[Recip
         }
     }
     // Not as root, since the name of the log-in is among them.
-    let listing = match &own {
-        Ok(session) => Box::pin(run(session, include_str!("accounts.sh"))).await.unwrap_or_default(),
-        Err(_) => String::new(),
-    };
+    let mut listing = String::new();
+    if let Ok(session) = &own {
+        listing += &Box::pin(run(session, include_str!("accounts.sh"))).await.unwrap_or_default();
+    }
+    if let Ok(session) = &root {
+        listing += "\n";
+        listing += &Box::pin(run(session, accounts::EXPIRIES)).await.unwrap_or_default();
+    }
     let accounts = Accounts::parse(&listing);
     ExaminedHost { is_free, accounts, has_firewall, ..ExaminedHost::new(target.to_string(), findings) }
 }

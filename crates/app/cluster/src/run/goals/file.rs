@@ -155,7 +155,7 @@ impl<'a> FileGoal<'a> {
         let mut resources = resources::plan(&inputs).await?;
         let mut services = resources.services.take();
         if extent != Extent::Nodes {
-            prepared = prepared.with_open_ports(compiled.open_ports());
+            prepared = prepared.with_open_ports(compiled, applied.as_ref().filter(|_| !is_preview));
         }
         prepared = prepared.with_changes(resources.changes.clone());
         prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));
@@ -301,7 +301,7 @@ impl FilePlan<'_> {
             }
         }
         if result == VersionResult::Succeeded && context.reporter.wants_details() {
-            known_warnings::record(&warnings, changes_nodes, &opened.name, context)?;
+            known_warnings::record(&warnings, changes_nodes, &opened.name, context);
         }
         Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }

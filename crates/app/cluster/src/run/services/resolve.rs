@@ -8,12 +8,14 @@ use muster_engine::services::{FailoverSettings, Preference};
 use muster_failover::{Definition, Instances, Service, base_name};
 use muster_types::{Candidate, GroupName, NodeName, NodeSet, fold_names};
 
+use crate::hosts::names::HostNames;
 use crate::select::wrong;
 
 /// The nodes of a cluster, in the order of its file.
 pub(super) struct Nodes<'a> {
     compiled: &'a Compiled,
     all: Vec<DesiredNode>,
+    hosts: HostNames,
     pub(super) settings: FailoverSettings,
 }
 
@@ -29,7 +31,8 @@ impl<'a> Nodes<'a> {
         for (name, group) in names {
             existing.entry(group.clone()).or_default().insert(name.clone());
         }
-        Self { compiled, all: compiled.desired(&existing, &BTreeMap::new()), settings: compiled.spec.section() }
+        let hosts = HostNames::of(&[&compiled.reading]);
+        Self { compiled, hosts, all: compiled.desired(&existing, &BTreeMap::new()), settings: compiled.spec.section() }
     }
 
     /// Checks that a new definition refers to existing nodes and secrets.
@@ -149,10 +152,13 @@ impl<'a> Nodes<'a> {
 
     fn select(&self, expression: &str, what: &str) -> Result<Vec<String>, Failure> {
         let candidates: Vec<Candidate<'_>> = self.all.iter().map(candidate).collect();
-        let selected = NodeSet::parse(expression).map_err(wrong)?.select_from(&candidates).map_err(|unknown| {
-            let there = fold_names(self.all.iter().map(|node| node.name.as_str()));
-            Failure::usage(format!("{what}: {unknown}"), format!("nodes of the cluster: {there}"))
-        })?;
+        let selected = self
+            .hosts
+            .select_quietly(&NodeSet::parse(expression).map_err(wrong)?, &candidates, true)
+            .map_err(|unknown| {
+                let there = fold_names(self.all.iter().map(|node| node.name.as_str()));
+                Failure::usage(format!("{what}: {unknown}"), format!("nodes of the cluster: {there}"))
+            })?;
         Ok(selected.into_iter().map(str::to_owned).collect())
     }
 }

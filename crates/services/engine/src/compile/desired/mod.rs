@@ -43,7 +43,10 @@ impl Compiled {
             let names = match hosts {
                 Some(found) => {
                     let mut names: Vec<NodeName> = found.names.iter().flatten().cloned().collect();
-                    names.sort_by_cached_key(|name| (name.group() != *group.prefix(), name.index()));
+                    let first = self.reading.first_nodes.get(&group.name);
+                    names.sort_by_cached_key(|name| {
+                        (Some(name) != first, name.group() != *group.prefix(), name.index())
+                    });
                     names
                 }
                 None => names(group, existing.values().flatten(), scaled.get(&group.name).copied()),

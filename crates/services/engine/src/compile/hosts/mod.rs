@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_backup::{BackupSection, Target};
 use muster_provider::{MachineBatch, Size};
 use muster_spec::{ClusterSpec, GroupSpec, Population, short_host_name};
+use muster_store::Reading;
 use muster_types::{GroupName, NodeName};
 
 use super::Compiled;
+use super::context::LastView;
 use super::load::InventoryHosts;
 use crate::members::vpn::VpnSection;
 
@@ -55,6 +57,12 @@ fn hubs(spec: &ClusterSpec) -> Option<GroupName> {
 }
 
 impl Compiled {
+    /// Keeps the nodes of the hosts, and the first nodes of the groups, as the cluster has recorded them.
+    pub fn keep_recorded(&mut self, recorded: &Reading) {
+        self.former_first_nodes.clone_from(&recorded.first_nodes);
+        self.keep_hosts(&recorded.hosts);
+    }
+
     /// Keeps the node of each existing machine, even if its position in the file has changed, and records the nodes.
     pub fn keep_hosts(&mut self, before: &BTreeMap<NodeName, String>) {
         let hubs = hubs(&self.spec);
@@ -68,6 +76,25 @@ impl Compiled {
         let listed = self.spec.groups.iter().flat_map(GroupSpec::hosts).zip(self.hosts());
         let renamed = listed.filter(|(spec, _)| spec.name() != spec.address);
         self.reading.host_names = renamed.filter_map(|(_, host)| Some((host.node?, host.name))).collect();
+
+        let first_nodes =
+            self.spec.groups.iter().filter_map(|spec| Some((spec.name.clone(), self.first_node(spec, before)?)));
+        self.reading.first_nodes = first_nodes.collect();
+        self.last_view = LastView::default();
+    }
+
+    /// Recipes put their server on the first node of a group, so a new host must not take that place because of its name.
+    /// `None` for groups whose numbers decide.
+    fn first_node(&self, spec: &GroupSpec, before: &BTreeMap<NodeName, String>) -> Option<NodeName> {
+        let former = self.former_first_nodes.get(&spec.name);
+        if former.is_none() && !spec.has_host_names() {
+            return None;
+        }
+        let rank = |node: &&NodeName| {
+            (Some(*node) != former, !before.contains_key(*node), spec.number_of(node).unwrap_or(u32::MAX))
+        };
+        // Of equal ones, this returns the first in the file.
+        self.groups.get(&spec.name)?.names.iter().flatten().min_by_key(rank).cloned()
     }
 
     /// Volumes, backups and the VPN are checked with the names of a new cluster. Nodes that are older than an edit of

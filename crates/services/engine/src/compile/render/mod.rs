@@ -100,7 +100,8 @@ impl Compiled {
     fn new_view(&self, members: &Members) -> ClusterView {
         let groups = self.spec.groups.iter().filter_map(|spec| {
             let Group { ports, listening, for_owner, .. } = self.groups.get(&spec.name)?;
-            Some(GroupFrame { spec, ports, listening, volumes: &for_owner.volumes })
+            let first = self.reading.first_nodes.get(&spec.name);
+            Some(GroupFrame { spec, first, ports, listening, volumes: &for_owner.volumes })
         });
         let hosts = self.groups.values().flat_map(|group| group.names.iter().zip(&group.host_values));
         let hosts = hosts.filter_map(|(name, values)| Some((name.clone()?, values.clone()))).collect();

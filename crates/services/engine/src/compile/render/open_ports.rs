@@ -9,9 +9,9 @@ use muster_doc::{Diagnostic, Tree};
 use muster_plan::OpenPort;
 use muster_types::GroupName;
 
-use crate::compile::Compiled;
 use crate::compile::context::{ClusterView, NodeValue};
 use crate::compile::group::Group;
+use crate::compile::{Compiled, Members};
 use crate::members::settings::GossipSettings;
 
 impl Compiled {
@@ -19,6 +19,27 @@ impl Compiled {
     pub fn open_ports(&self) -> Vec<OpenPort> {
         let groups = self.spec.groups.iter().filter_map(|spec| self.groups.get(&spec.name));
         groups.flat_map(|group| group.open_ports.iter().cloned()).collect()
+    }
+
+    /// The same without those that the surveys of recipes have ruled out for these members.
+    pub(crate) fn open_ports_with(&self, members: &Members) -> Vec<OpenPort> {
+        let mut ports = self.open_ports();
+        for (name, group) in self.groups.iter().filter(|(_, group)| !group.open_ports.is_empty()) {
+            let (view, mut out) = (self.view(members), Findings::default());
+            let nodes = view.nodes_of(name.as_str());
+            if nodes.iter().all(|node| node.values.surveyed.is_empty()) {
+                continue;
+            }
+            let real: BTreeSet<Option<u16>> = nodes
+                .iter()
+                .flat_map(|node| self.open_ports_of(node, group, &view, &mut out))
+                .map(|open| open.port)
+                .collect();
+            if out.diagnostics.is_empty() {
+                ports.retain(|open| open.group != *name || real.contains(&open.port));
+            }
+        }
+        ports
     }
 
     /// Hosts have variables of their own, so a group has the ports of all its hosts.
