@@ -104,7 +104,7 @@ mod tests {
     fn only_later_releases_and_used_parts_are_listed() {
         let listed = |version, subjects: Option<&str>| {
             let subjects = subjects.map(|name| BTreeSet::from([name.to_owned()]));
-            let mut releases = Vec::from_iter(concerning(version, subjects.as_ref()).iter().map(|note| note.release));
+            let mut releases: Vec<_> = concerning(version, subjects.as_ref()).iter().map(|note| note.release).collect();
             releases.dedup();
             releases.join(" ")
         };

@@ -112,7 +112,7 @@ impl UpgradePreview {
         let conversion = self.backup.iter().map(|file| {
             format!("The state will be converted. First, {} is saved, which version 0.3 can restore.", file.display())
         });
-        let mut lines = Vec::from_iter(conversion);
+        let mut lines: Vec<String> = conversion.collect();
         for cluster in &self.clusters {
             lines.extend(cluster.lines());
             if !cluster.behind.is_empty() {

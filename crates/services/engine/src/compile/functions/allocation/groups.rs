@@ -37,7 +37,7 @@ pub(super) struct User {
 pub(super) enum Key<'a> {
     PrimaryGroupOf(&'a str),
     IdOf(&'a str),
-    NameOf(u32),
+    NameWithId(u32),
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(super) fn allocate(request: &Request, found: Found<'_>) -> Result<Allocation
     let mut open: Vec<(String, Option<u32>)> = Vec::new();
     for user in &request.users {
         let group = primary_group(request, user, found);
-        match user.gid.or_else(|| found(Key::IdOf(&group))?.parse().ok()) {
+        match user.gid.or_else(|| request.given_id(&group)).or_else(|| found(Key::IdOf(&group))?.parse().ok()) {
             Some(id) => allocation.ids.extend([(group.clone(), id)]),
             None => open.push((group.clone(), Some(user.uid))),
         }
@@ -68,8 +68,7 @@ pub(super) fn allocate(request: &Request, found: Found<'_>) -> Result<Allocation
         if OF_PACKAGES.contains(&group.as_str()) || !seen.insert(group) {
             continue;
         }
-        let given = request.given.iter().find(|(name, _)| name == group).map(|(_, id)| *id);
-        match given.or_else(|| found(Key::IdOf(group))?.parse().ok()) {
+        match request.given_id(group).or_else(|| found(Key::IdOf(group))?.parse().ok()) {
             Some(id) => allocation.ids.extend((id >= SHARED_MIN).then(|| (group.clone(), id))),
             None => open.push((group.clone(), None)),
         }
@@ -97,9 +96,15 @@ fn primary_group(request: &Request, user: &User, found: Found<'_>) -> String {
     let with_id = || {
         let gid = user.gid?;
         let given = request.given.iter().find(|(_, id)| *id == gid).map(|(name, _)| name.clone());
-        given.or_else(|| found(Key::NameOf(gid))).or_else(|| (gid == USERS.1).then(|| USERS.0.to_owned()))
+        given.or_else(|| found(Key::NameWithId(gid))).or_else(|| (gid == USERS.1).then(|| USERS.0.to_owned()))
     };
     existing.or_else(with_id).unwrap_or_else(|| user.name.clone())
+}
+
+impl Request {
+    fn given_id(&self, group: &str) -> Option<u32> {
+        self.given.iter().find(|(name, _)| name == group).map(|(_, id)| *id)
+    }
 }
 
 impl fmt::Display for Key<'_> {
@@ -107,7 +112,7 @@ impl fmt::Display for Key<'_> {
         match self {
             Self::PrimaryGroupOf(user) => write!(f, "group.{user}"),
             Self::IdOf(group) => write!(f, "gid.{group}"),
-            Self::NameOf(id) => write!(f, "named.{id}"),
+            Self::NameWithId(id) => write!(f, "named.{id}"),
         }
     }
 }
@@ -148,6 +153,14 @@ mod tests {
         let facts = "group.bob=staff gid.staff=50 gid.data=4000 gid.web=4001";
         let expected = "ann:lab bob:staff data=3001 lab=3000 staff=50 web=4001";
         assert_eq!(shown(&Request { users, given, ..Request::default() }, facts), expected);
+    }
+
+    #[test]
+    fn a_primary_group_gets_the_id_of_the_file() {
+        let users = vec![user("ann", 2001, None, &[]), user("bob", 2002, None, &[])];
+        let given = vec![("ann".to_owned(), 3000), ("lab".to_owned(), 3001)];
+        let request = Request { users, given, ..Request::default() };
+        assert_eq!(shown(&request, "group.bob=lab gid.lab=4000"), "ann:ann bob:lab ann=3000 lab=3001");
     }
 
     #[test]

@@ -13,6 +13,7 @@ pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("allocate_groups", allocate_groups);
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "the template engine cannot pass a list of texts as a slice")]
 fn allocate_names(entries: Vec<Value>, reserved: Vec<String>) -> Result<Value, TemplateError> {
     let applicant = |entry: Value| {
         Ok(Applicant {
