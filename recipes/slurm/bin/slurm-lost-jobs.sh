@@ -1,14 +1,17 @@
 #!/bin/sh
 # Ends the jobs that have died with a machine. Slurm notices them late, or never.
 # slurm-lost-jobs node:    those of this compute node. It has to run after a boot, before slurmd starts.
-# slurm-lost-jobs clients: those whose `srun` or `salloc` ran on this head before its boot, once none of their steps runs.
+# slurm-lost-jobs clients: those whose `srun` or `salloc` was seen on this head before its boot, once none of their steps runs.
 set -u
 node='' node_flags='' reason=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
-no_clients=/run/slurm-lost-jobs.done
+# Both have the id and the time of submission of each job: with a client in this boot, and in a former one.
+clients=/var/lib/slurm/clients
+lost=/var/lib/slurm/clients.lost
+is_same_boot=/run/slurm-lost-jobs.booted
 
 await_controller() {
   deadline=$(($(date +%s) + 40))
@@ -34,16 +37,35 @@ has_steps() {
   echo "$said" | grep -viE '\.extern$|no steps running' | grep -q .
 }
 
+# Prints the session and the user's id of each client on this machine.
+sessions_of_clients() {
+  for process in $(pidof srun salloc); do
+    echo "$(sed 's/.*) //' "/proc/$process/stat" | cut -d ' ' -f 4) $(awk '$1 == "Uid:" { print $2 }' "/proc/$process/status")"
+  done 2> /dev/null
+}
+
+# record FILE LINES: it has to outlast a power cut.
+record() {
+  [ "$2" = "$(cat "$1" 2> /dev/null)" ] || { printf '%s' "$2" > "$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "${1%/*}"; }
+}
+
+# Slurm often takes the head for the origin of jobs from other nodes, so only a client that was seen here counts.
 end_jobs_of_clients() {
-  [ ! -e $no_clients ] || return 0
-  boot=$(($(date +%s) - $(cut -d . -f 1 /proc/uptime)))
-  jobs=$(SLURM_TIME_FORMAT=%s timeout 20 squeue -h -a -t R -O JobID:20,BatchFlag:3,SubmitTime:20,AllocNodes:260,Name:20) || return 0
-  # `salloc --no-shell` has no client.
-  jobs=$(echo "$jobs" | awk -v boot=$boot -v host="$(uname -n | cut -d . -f 1)" '
-    { sub(/\..*/, "", $4) }
-    $2 == "0" && $3 + 0 > 0 && $3 < boot && ($4 == host || $4 == "localhost") && $5 != "no-shell" { print $1 }')
-  [ -n "$jobs" ] || touch $no_clients
-  for job in $jobs; do
+  exec 9> /run/slurm-lost-jobs.lock
+  flock 9
+  if [ ! -e $is_same_boot ]; then
+    record $lost "$(awk 1 $lost 2> /dev/null; cat $clients 2> /dev/null)" && touch $is_same_boot || return
+  fi
+  sessions=$(sessions_of_clients)
+  jobs=
+  if [ -n "$sessions" ] || [ -s $lost ]; then
+    jobs=$(SLURM_TIME_FORMAT=%s timeout 20 squeue -h -a -t R,S -O JobID:20,SubmitTime:20,AllocSID:20,UserID:20,BatchFlag:3) || return 0
+  fi
+  record $clients "$(printf '%s\n' "$sessions" "$jobs" | awk 'NF == 2 { here[$0] } NF == 5 && $5 == 0 && ($3 " " $4) in here { print $1, $2 }')"
+
+  [ -s $lost ] || return 0
+  record $lost "$(echo "$jobs" | awk 'NF { print $1, $2 }' | grep -xFf $lost)"
+  awk '{ print $1 }' $lost | while read -r job; do
     has_steps "$job" || { scancel "$job" && echo "job $job is cancelled, since its client has ended with the former boot"; }
   done
 }

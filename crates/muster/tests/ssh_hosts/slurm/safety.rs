@@ -85,7 +85,9 @@ fn ends_with_a_power_cut(campus: &Campus) {
     let client = "systemd-run --uid=student srun -D /tmp --mem=50 -J client sh -c";
     campus.root(HEAD, &format!("{client} '{WAIT}'"));
     campus.until(HEAD, "squeue -h -s -o %j", "client");
-    let job = campus.root(HEAD, &format!("{save}; squeue -h -o %i"));
+    let job = campus.root(HEAD, "squeue -h -o %i");
+    campus.until(HEAD, "cut -d ' ' -f 1 /var/lib/slurm/clients", &job);
+    campus.root(HEAD, save);
     head.cut_power();
     head.power_on();
     campus.until_state(&job, "RUNNING");
@@ -93,4 +95,14 @@ fn ends_with_a_power_cut(campus: &Campus) {
     campus.until_state(&job, "RUNNING");
     campus.root(COMPUTE, "touch /tmp/go");
     campus.until_state(&job, "CANCELLED");
+
+    // This one has no step, but its client is on another node.
+    campus.root(COMPUTE, "systemd-run --uid=student salloc --mem=50 sleep 1d");
+    campus.until(HEAD, "squeue -h -t R -o %j", "sleep");
+    let job = campus.root(HEAD, &format!("/usr/local/sbin/slurm-lost-jobs clients; {save}; squeue -h -t R -o %i"));
+    head.cut_power();
+    head.power_on();
+    campus.until_state(&job, "RUNNING");
+    let state = format!("/usr/local/sbin/slurm-lost-jobs clients; squeue -h -t all -j {job} -o %T");
+    assert_eq!(campus.root(HEAD, &state), "RUNNING");
 }
