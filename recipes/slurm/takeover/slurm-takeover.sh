@@ -29,23 +29,33 @@ step() {
 
 examine() {
   obstacle=$(takeover_obstacle "$cluster" "$(slurmctld -V | cut -d ' ' -f 2)")
-  if [ "$foreign_database" != slurm_acct_db ] && has_history "$cluster" && [ "$(count_tables slurm_acct_db)" != 0 ]; then
-    obstacle="both $foreign_database and slurm_acct_db exist"
+  if [ -z "$obstacle" ] && [ "$foreign_database" != slurm_acct_db ]; then
+    tables=$(count_tables "$foreign_database" "${cluster}_job_table")
+    [ "$tables" = 0 ] || [ "$(count_tables slurm_acct_db)" = 0 ] || obstacle="both $foreign_database and slurm_acct_db exist"
   fi
   [ -z "$obstacle" ] || { echo "$obstacle; the accounting was not changed" >&2; exit 1; }
 }
 
+# slurmdbd also converts a database that has only other clusters. An error must not count as an empty one.
 dump_accounting() {
-  has_history "$cluster" || return 0
-  MUSTER_BACKUP_FOLDER=$saved /usr/local/lib/slurm/dump save "$foreign_database"
+  database=$foreign_database
+  tables=$(count_tables "$database" "${cluster}_job_table")
+  if [ "$tables" = 0 ]; then
+    database=slurm_acct_db
+    tables=$(count_tables $database)
+  fi
+  [ "$tables" = 0 ] || MUSTER_BACKUP_FOLDER=$saved /usr/local/lib/slurm/dump save "$database"
 }
 
 # The former database stays as it is.
 copy_accounting() {
-  [ "$foreign_database" != slurm_acct_db ] && [ -e "$saved/databases.sql" ] || return 0
+  tables=$(count_tables "$foreign_database" "${cluster}_job_table")
+  [ "$foreign_database" != slurm_acct_db ] && [ "$tables" != 0 ] || return 0
   sql 'DROP DATABASE IF EXISTS slurm_acct_db; CREATE DATABASE slurm_acct_db'
   grep -avE '^(USE|CREATE DATABASE|/\*![0-9]* DROP DATABASE|ALTER DATABASE) ' "$saved/databases.sql" |
     mariadb --binary-mode --max-allowed-packet=1G slurm_acct_db
+  # The recipe's settings let a power cut undo the last second.
+  sql 'FLUSH ENGINE LOGS'
 }
 
 # The header of the saved jobs has the next number, which also counts jobs that the accounting has purged or missed.
@@ -54,7 +64,8 @@ continue_numbers() {
   if [ -n "$foreign_state" ] && [ -s "$foreign_state/job_state" ]; then
     next=$(od -An -tu4 --endian=big -j31 -N4 "$foreign_state/job_state" | tr -d ' ')
   fi
-  if has_history "$cluster"; then recorded=$(sql "SELECT IFNULL(MAX(id_job), 0) FROM slurm_acct_db.\`${cluster}_job_table\`"); fi
+  tables=$(count_tables slurm_acct_db "${cluster}_job_table")
+  if [ "$tables" != 0 ]; then recorded=$(sql "SELECT IFNULL(MAX(id_job), 0) FROM slurm_acct_db.\`${cluster}_job_table\`"); fi
   echo $((next > recorded ? next : recorded + 1)) > $first_job
   sync $first_job
 }

@@ -16,10 +16,13 @@ read_foreign() {
 sql() { mariadb --batch --skip-column-names --execute "$1"; }
 
 # count_tables DATABASE [NAME]
-count_tables() { sql "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = '$1' AND table_name LIKE '${2:-%}'"; }
+count_tables() { sql "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = '$1' AND '${2:-}' IN ('', table_name)"; }
+
+# has_table NAME: in the former accounting. It is also false if MariaDB does not answer.
+has_table() { [ "$(count_tables "$foreign_database" "$1" 2> /dev/null)" = 1 ]; }
 
 # has_history CLUSTER
-has_history() { [ "$(count_tables "$foreign_database" "$1_job_table" 2> /dev/null)" = 1 ]; }
+has_history() { has_table "$1_job_table"; }
 
 # protocol_of_state FOLDER: the number of the release that has saved the jobs there, as release_number counts.
 protocol_of_state() { od -An -tu1 -j21 -N1 "$1/job_state" 2> /dev/null | tr -d ' '; }
@@ -41,8 +44,10 @@ version_obstacle() (
   saved=
   [ -z "$foreign_state" ] || saved=$(protocol_of_state "$foreign_state")
   layout=0 registered=
-  if has_history "$1"; then
+  if has_table convert_version_table; then
     layout=$(sql "SELECT IFNULL(MAX(version), 0) FROM \`$foreign_database\`.convert_version_table")
+  fi
+  if has_history "$1"; then
     registered=$(sql "SELECT rpc_version DIV 256 FROM \`$foreign_database\`.cluster_table WHERE name = '$1' AND rpc_version > 0")
   fi
   if [ "${saved:-0}" -gt "$own" ] || [ "${registered:-0}" -gt "$own" ] || [ "$layout" -gt "$(layout_of_release "$2")" ]; then

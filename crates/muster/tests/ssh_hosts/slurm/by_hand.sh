@@ -2,7 +2,7 @@
 set -e
 mkdir -p /var/spool/oldctld; chown slurm: /var/spool/oldctld
 useradd -m -u 5001 student
-systemctl start munge mariadb
+systemctl enable --now munge mariadb; systemctl enable slurmdbd slurmctld
 mariadb -e "CREATE DATABASE acct; CREATE USER slurm@localhost IDENTIFIED BY 'earlier'; GRANT ALL ON acct.* TO slurm@localhost"
 install -m 600 -o slurm /dev/null /etc/slurm/slurmdbd.conf
 printf '%s\n' DbdHost=localhost SlurmUser=slurm StorageType=accounting_storage/mysql StorageLoc=acct StorageUser=slurm StoragePass=earlier > /etc/slurm/slurmdbd.conf

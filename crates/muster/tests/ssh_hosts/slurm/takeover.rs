@@ -26,7 +26,14 @@ fn research_history_outlasts_a_takeover() {
     assert_says(&take().exits(1), &["cannot be downgraded"]);
     sql("UPDATE convert_version_table SET version = version - 4");
 
-    assert_says(&take().success(), &["continues the accounting of old_physics with its 2 jobs"]);
+    // The dump fails, and the head boots before the next attempt.
+    campus.root(HEAD, "ln -s /bin/false /usr/local/bin/mariadb-dump");
+    assert_says(&take().exits(1), &["continues the accounting of old_physics with its 2 jobs"]);
+    campus.root(HEAD, "rm /usr/local/bin/mariadb-dump");
+    campus.lab.hosts.host(HEAD).reboot();
+    campus.until(HEAD, "systemctl is-active mariadb slurmdbd slurmctld", "active inactive inactive");
+
+    take().success();
     let job = campus.start_job("-J third", "until test -e go; do sleep 0.5; done");
     assert_eq!(job, "702");
     campus.describe("", "");
