@@ -9,7 +9,11 @@ spool=/var/lib/slurm/mail
 
 if [ "$mail" != yes ]; then
   # Slurm's own default, for a head that can send mail already.
-  if command -v mail > /dev/null; then exec mail "$@"; fi
+  if command -v mail > /dev/null; then
+    # Users choose the recipient, and `mail` also takes options, files and commands there.
+    case $3 in [!A-Za-z0-9_]* | *[!A-Za-z0-9_.+=%@,-]* | *,[!A-Za-z0-9_]*) echo "the recipient is no address" && exit 1 ;; esac
+    exec mail "$@"
+  fi
   touch $spool/dropped
   echo "the cluster file has no \`mail\`"
   exit 1

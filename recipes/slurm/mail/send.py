@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 import smtplib
@@ -109,8 +110,19 @@ def connect(settings: dict[str, Any]) -> smtplib.SMTP:
             context.verify_mode = ssl.CERT_NONE
             client.starttls(context=context)
     if settings["user"]:
-        client.login(settings["user"], settings["password"])
+        log_in(client, settings["user"], settings["password"])
     return client
+
+
+def log_in(client: smtplib.SMTP, user: str, password: str) -> None:
+    """smtplib takes only ASCII, and its error would show a part of any other password."""
+    if password.isascii():
+        client.login(user, password)
+        return
+    client.ehlo()
+    code, text = client.docmd("AUTH PLAIN", base64.b64encode(f"\0{user}\0{password}".encode()).decode())
+    if code != 235:
+        raise smtplib.SMTPAuthenticationError(code, text)
 
 
 def send(client: smtplib.SMTP, message: EmailMessage) -> None:
@@ -135,6 +147,9 @@ class Sender:
         self.warning = warning
         self.last_loss = ""
         self.last_loss_at = 0.0
+        # The mails that the relay has deferred, each with the time of its next attempt.
+        self.deferred: dict[Path, float] = {}
+        self.last_deferral = ""
 
     def drop(self, path: Path, reason: str) -> None:
         self.last_loss = f"a mail about a job was dropped, since {reason}"
@@ -143,24 +158,25 @@ class Sender:
         path.unlink()
 
     def due_files(self) -> list[Path]:
-        """The oldest first."""
+        """The oldest first, but new ones before those that were deferred."""
+        paths = sorted(self.spool.glob("*.mail"))
+        self.deferred = {path: self.deferred[path] for path in paths if path in self.deferred}
         due = []
-        for number, path in enumerate(sorted(self.spool.glob("*.mail"))):
+        for number, path in enumerate(paths):
             age = time.time() - path.stat().st_mtime
             if age > AGE_MAX_S:
                 self.drop(path, "the relay has not taken it for three days")
             elif number >= QUEUE_MAX:
                 self.drop(path, f"{QUEUE_MAX} others were waiting")
-            elif abs(age) >= DELAY_S:
+            elif abs(age) >= DELAY_S and self.deferred.get(path, 0) <= time.monotonic():
                 due.append(path)
-        return due[:BATCH_MAX]
+        return sorted(due, key=lambda path: self.deferred.get(path, 0))[:BATCH_MAX]
 
     def send_due(self) -> None:
-        """Raises the last temporary failure. A recipient who has to wait does not hold up the others."""
+        """A recipient who has to wait does not hold up the others."""
         due = self.due_files()
         if not due:
             return
-        deferred = None
         with connect(self.settings) as client:
             for path in due:
                 try:
@@ -168,11 +184,11 @@ class Sender:
                 except UndeliverableError as error:
                     self.drop(path, str(error))
                 except (smtplib.SMTPRecipientsRefused, smtplib.SMTPDataError) as error:
-                    deferred = error
+                    self.deferred[path] = time.monotonic() + PAUSE_MAX_S
+                    self.last_deferral = f"a mail about a job waits, since the relay has deferred it: {error}"
+                    print(self.last_deferral, flush=True)
                 else:
                     path.unlink()
-        if deferred:
-            raise deferred
 
     def warn(self, cause: str, remedy: str) -> None:
         """For `muster status`."""
@@ -195,6 +211,8 @@ class Sender:
                     self.warn(
                         self.last_loss, "give each user a `mail`, or set `mail.domain`; see `journalctl -u slurm-mail`"
                     )
+                elif self.deferred:
+                    self.warn(self.last_deferral, "check that address; see `journalctl -u slurm-mail`")
                 else:
                     self.warning.unlink(missing_ok=True)
             time.sleep(pause_s)

@@ -28,6 +28,8 @@ class Handler:
     async def handle_RCPT(self, server: Any, session: Any, envelope: Any, address: str, options: list[str]) -> str:
         if address.startswith("unknown@"):
             return "550 no such user"
+        if address.startswith("later@"):
+            return "450 try again later"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

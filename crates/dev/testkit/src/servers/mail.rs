@@ -13,7 +13,8 @@ use crate::{PATIENCE, skipped, wait_for};
 
 const SCRIPT: &str = include_str!("mail.py");
 
-/// It accepts mail with and without a log-in, except for recipients named `unknown`. It ends when this is dropped.
+/// It accepts mail with and without a log-in, but refuses recipients named `unknown`, and defers those named `later`.
+/// It ends when this is dropped.
 pub struct MailServer {
     folder: TempDir,
     address: SocketAddr,

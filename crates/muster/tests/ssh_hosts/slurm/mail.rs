@@ -29,7 +29,7 @@ impl Sender {
         settings.as_object_mut().unwrap().extend(own.as_object().unwrap().clone());
         fs_err::write(folder.path().join("settings"), settings.to_string()).unwrap();
         for (number, (subject, recipients)) in queued.iter().enumerate() {
-            let path = folder.path().join(format!("{number}.mail"));
+            let path = folder.path().join(format!("{number:04}.mail"));
             fs_err::write(&path, [subject, recipients, "1", "ada", "Began", ""].join("\0")).unwrap();
             let file = fs_err::File::open(path).unwrap().into_parts().0;
             file.set_modified(SystemTime::now() - Duration::from_mins(1)).unwrap();
@@ -89,6 +89,27 @@ fn mail_waits_for_the_relay_but_not_for_a_wrong_address() {
     assert_eq!(mails.len(), 1);
     assert_eq!(mails[0].to, ["lovelace@example.org", "ben@example.org"]);
     assert_eq!(mails[0].subject, "[lab] Name=größe  Bcc: other@example.org");
+}
+
+#[test]
+fn deferred_mail_does_not_hold_up_other_mail() {
+    let server = MailServer::start("127.0.0.1:0");
+    let mut queued = vec![("task", "later@example.org"); 120];
+    queued.push(("last", "ada"));
+    let sender = Sender::start(&json!({ "relay": server.url() }), &queued);
+    assert_eq!(server.wait_mails(1)[0].subject, "[lab] last");
+    sender.wait_warning("the relay has deferred it");
+    assert!(sender.folder.path().join("0000.mail").exists());
+}
+
+#[test]
+fn a_password_that_is_not_ascii_reaches_the_relay() {
+    let certificate = Certificate::new();
+    let ca = fs_err::read_to_string(certificate.file()).unwrap();
+    let server = MailServer::with_security("127.0.0.1:0", MailSecurity::StartTls(&certificate));
+    let relay = format!("localhost:{}", server.port());
+    let settings = json!({ "relay": relay, "user": "lab", "password": "Schlüssel", "ca": ca });
+    Sender::start(&settings, &[("Began", "ada")]).wait_warning("credentials invalid");
 }
 
 #[test]
