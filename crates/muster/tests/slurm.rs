@@ -10,6 +10,8 @@ mod jobs;
 mod limits;
 #[path = "slurm/production.rs"]
 mod production;
+#[path = "slurm/programs.rs"]
+mod programs;
 #[path = "slurm/recorded.rs"]
 mod recorded;
 #[path = "slurm/upgrade.rs"]

@@ -4,7 +4,7 @@
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
 # slurm-node stopped:   runs after that, and ends the limits of users if the recipe leaves.
 set -u
-node='' address='' roles='' elastic='' production='' resolves_names='' has_login_nodes='' mail='' slurm_user=''
+node='' address='' roles='' elastic='' production='' resolves_names='' mail='' slurm_user='' clean_after=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 started=/run/slurmd.started
@@ -132,6 +132,8 @@ stopped() {
 
 upkeep() {
   configure
+  # The plan asks again if `clean_after` returns.
+  [ -n "$clean_after" ] || rm -rf /var/lib/slurm/cleaning
   watch_limits &
   if [ "$resolves_names" = yes ]; then slurm-names watch & fi
   while sleep 10; do
@@ -141,8 +143,7 @@ upkeep() {
       # Large folders must not delay the checks.
       if [ -d /var/lib/slurm-job-tmp ]; then flock -n /run/slurm-job-tmp.lock slurm-job-tmp sweep & fi
     fi
-    # Slurm often takes the jobs of a login node for those of the head.
-    if has_role head && [ "$has_login_nodes" = no ] && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
+    if has_role head && systemctl is-active --quiet slurmctld; then slurm-lost-jobs clients; fi
     if has_role head && [ ! -e /var/lib/slurm-takeover ] && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
     if [ "$production" = yes ] && is_controller; then write_metrics; fi
     if is_controller; then warn_of_dropped_mail; fi

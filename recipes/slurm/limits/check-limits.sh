@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # The check of a change on every node: whom new limits and quotas stop, and what a cleaning deletes.
 # The text of a risk must be the same when `up` asks again, so amounts are in warnings.
+cleaning_records=''
 # shellcheck source=/dev/null
 . "${0%/*}/read.sh"
 # shellcheck source=/dev/null
@@ -12,14 +13,24 @@ login_cpus=0 login_memory='' hide_gpus='' home_quota='' quotas='' clean_after=''
 # shellcheck source=/dev/null
 . "$new/settings"
 
-changes() { [ "$(grep -s "^$1=" "$old/settings")" != "$(grep "^$1=" "$new/settings")" ]; }
+# changes NAME…: whether any of these settings does.
+changes() {
+  for key; do [ "$(grep -s "^$key=" "$old/settings")" = "$(grep "^$key=" "$new/settings")" ] || return 0; done
+  return 1
+}
+
+# is_newly_examined FOLDER: whether this change lets slurm-clean delete old files at once, instead of giving them the whole time.
+is_newly_examined() {
+  identity=$(folder_identity "$1" 2> /dev/null) && [ ! -e "$cleaning_records/$identity" ] &&
+    grep '^examined=' "$new/settings" | grep -qwF "$identity" && ! grep -s '^examined=' "$old/settings" | grep -qwF "$identity"
+}
 
 check_logins() {
   if systemd-detect-virt --container --quiet || ! grep -qsw memory /sys/fs/cgroup/cgroup.controllers; then
     echo "warning: \`login_limits\` and \`hide_gpus\` may have no effect here, since they need a machine with its own kernel and cgroup v2"
     return
   fi
-  [ -n "$login_memory" ] && changes login_memory || return 0
+  [ -n "$login_memory" ] && changes login_memory admins || return 0
   for slice in /sys/fs/cgroup/user.slice/user-*.slice; do
     uid=${slice##*-}
     uid=${uid%.slice}
@@ -35,31 +46,24 @@ check_quotas() {
   case $obstacle in
   '') ;;
   unsupported*) echo "refuse: the homes cannot have quotas, since ${obstacle#* }" && return ;;
-  *) echo "warning: the quotas of the homes will not be in force, since ${obstacle#* }" && return ;;
+  container*) echo "warning: the quotas of the homes will not be in force, since ${obstacle#* }" && return ;;
+  *) echo "warning: the quotas of the homes will not be in force yet, since ${obstacle#* }" ;;
   esac
-  if ! grep -qsE '^(home_quota=.|quotas=" )' "$old/settings"; then
+  if [ -z "$obstacle" ] && ! grep -qsE '^(home_quota=.|quotas=" )' "$old/settings"; then
     echo "warning: quotas need no reboot, and count all files of a user on $(home_mount), also those outside of /home"
   fi
   if grep -qsx protocol=sftp "$new/shares"; then echo "warning: quotas do not stop other nodes, which write as root with SFTP"; fi
-
-  deadline=$(($(date +%s) + 30))
-  wanted_quotas "$home_quota" "$quotas" | while read -r _ limit user home; do
-    left=$((deadline - $(date +%s)))
-    used=$([ $left -le 0 ] || timeout $left du -skx "$home" 2> /dev/null | cut -f 1)
-    if [ -z "$used" ]; then
-      echo "warning: the home of $user was not measured in time, and may be above its quota"
-    elif [ "$used" -gt "$limit" ]; then
-      echo "interrupts_work: the home of $user is above its quota, so that user's jobs and programs can no longer write"
-    fi
-  done
+  wanted_quotas "$home_quota" "$quotas" | quota_risks "$(home_mount)"
 }
 
 # check_cleaning FOLDER SECONDS
 check_cleaning() {
-  if [ "$(realpath -m "$1")" != "$1" ]; then
-    echo "refuse: the path $1 has a symbolic link, which \`clean_after\` does not follow; replace the link by a bind mount"
+  obstacle=$(cleaning_obstacle "$1")
+  if [ -n "$obstacle" ]; then
+    echo "refuse: $1 cannot have \`clean_after\`, since $obstacle"
     return
   fi
+  [ "$2" -gt 86400 ] || echo "warning: Linux records only once a day that a file is read, so reading does not keep the files of $1"
   [ -d "$1" ] || return 0
   # shellcheck disable=SC2034
   find_timeout_s=$((40 / $(echo "$clean_after" | wc -w) + 1))
@@ -75,9 +79,9 @@ check_cleaning() {
     }'
 }
 
-if [ "$login_cpus$login_memory$hide_gpus" != 0no ] && { changes login_cpus || changes login_memory || changes hide_gpus; }; then check_logins; fi
-if [ -n "$home_quota$quotas" ] && { changes home_quota || changes quotas; }; then check_quotas; fi
+if [ "$login_cpus$login_memory$hide_gpus" != 0no ] && changes login_cpus login_memory hide_gpus admins; then check_logins; fi
+if [ -n "$home_quota$quotas" ] && changes home_quota quotas admins; then check_quotas; fi
 for one in $clean_after; do
   before=$(seconds_of "${one%=*}" "$(sed -n 's/^clean_after="\(.*\)"$/\1/p' "$old/settings" 2> /dev/null)") || before=
-  if [ -z "$before" ] || [ "${one##*=}" -lt "$before" ]; then check_cleaning "${one%=*}" "${one##*=}"; fi
+  if [ -z "$before" ] || [ "${one##*=}" -lt "$before" ] || is_newly_examined "${one%=*}"; then check_cleaning "${one%=*}" "${one##*=}"; fi
 done

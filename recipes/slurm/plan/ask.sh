@@ -5,6 +5,7 @@ users='{{ vars.users | map(attribute="name") | join(" ") }}'
 uids='{{ vars.users | map(attribute="uid") | join(" ") }}'
 groups='{{ let.further_groups | join(" ") }}'
 gids='{{ vars.users | map(attribute="gid") | select("lt", 1000) | unique | join(" ") }}'
+cleaned_folders='{{ let.cleaned_folders | map(attribute="path") | join(" ") }}'
 export LC_ALL=C
 
 echo "host $(uname -n | cut -d . -f 1)"
@@ -45,6 +46,8 @@ getent group root $gids | awk -F : '{ print "named." $3, $1 }'
 # Directories answer only for ids that are named.
 # shellcheck disable=SC2046,SC2086
 echo "taken $({ cat /etc/group; getent group $uids $(seq 60600 60649); } | cut -d : -f 3 | xargs)"
+
+for folder in $cleaned_folders; do timeout -s KILL 5 stat -c "folder.$folder %i.%W" "$folder" 2> /dev/null || true; done
 
 [ -e /usr/local/lib/slurm/read.sh ] || exit 0
 # shellcheck source=/dev/null
