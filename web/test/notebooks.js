@@ -156,6 +156,26 @@ await test(async (browser) => {
   await runCell(anna, "print('kept', kept + 2)", "kept 43");
   assert.equal(await jobsOf("anna"), job);
 
+  console.log("it also outlasts a time in which its account cannot be found");
+  await on("head-1", "sed -i 's/^anna:/hidden-anna:/' /etc/passwd");
+  const hasMissed = "journalctl -u jupyterhub | grep 'the account anna cannot be found' || true";
+  await eventually("the hub has missed the account", () => on("head-1", hasMissed));
+  await on("head-1", "sed -i 's/^hidden-anna:/anna:/' /etc/passwd");
+
+  console.log("signing everybody out closes open notebooks");
+  const connections = `ss -Htn state established 'sport = :${notebookPort}'`;
+  const reopen = async () => {
+    await signIn(anna, "anna");
+    await anna.goto(`${hub}/user/anna/lab/tree/Untitled.ipynb`);
+    await waitForKernel(anna);
+  };
+  await reopen();
+  await on("head-1", "systemctl stop jupyterhub; rm /var/lib/jupyterhub/sessions.json; systemctl start jupyterhub");
+  await eventually("the notebook is disconnected", async () => (await on("compute-1", connections)) === "");
+  await reopen();
+  await runCell(anna, "print('kept', kept + 3)", "kept 44");
+  await signIn(ben, "ben");
+
   console.log("a removed key or user ends the session, and the job goes on");
   const cleo = await open(browser, hub);
   await signIn(cleo, "cleo");
@@ -166,7 +186,6 @@ await test(async (browser) => {
   await eventually("anna is signed out", () => isSignedOut(anna, "anna"));
   await eventually("ben is signed out", () => isSignedOut(ben, "ben"));
   assert(!(await isSignedOut(cleo, "cleo")));
-  const connections = `ss -Htn state established 'sport = :${notebookPort}'`;
   await eventually("the open notebook is disconnected", async () => (await on("compute-1", connections)) === "");
   await ben.goto(unused);
   await press(ben, "Sign in as ben");

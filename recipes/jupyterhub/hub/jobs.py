@@ -55,12 +55,21 @@ async def submit(user: str, options: list[str], env: dict[str, str]) -> str:
 
 async def find(user: str, job_id: str) -> Job:
     """Raises CommandError if Slurm does not answer. With `--jobs`, a forgotten job would look the same."""
-    said = await run("squeue", "--noheader", "--all", "--states=all", f"--name={NAME}", "--format=%i|%u|%T|%N|%r")
+    said = await run("squeue", "--noheader", "--all", "--states=all", f"--name={NAME}", "--format=%i|%U|%T|%N|%r")
     for line in said.splitlines():
         found_id, owner, state, node, reason = line.split("|", 4)
-        if found_id == job_id and owner == user:
+        # Slurm 22.05 prints large ids as negative numbers.
+        if found_id == job_id and int(owner) % 2**32 == uid_of(user):
             return Job(state, node, reason)
     return Job("UNKNOWN", "", "")
+
+
+def uid_of(user: str) -> int:
+    try:
+        return pwd.getpwnam(user).pw_uid
+    except KeyError:
+        # The directory of users may be down.
+        raise CommandError(f"the account {user} cannot be found") from None
 
 
 async def cancel(user: str, job_id: str) -> None:

@@ -42,13 +42,11 @@ class HAProxy(Proxy):  # type: ignore[misc]
     async def get_all_routes(self) -> dict[str, Any]:
         return dict(self.routes)
 
-    def has_route(self, name: str) -> bool:
-        return any(route["data"].get("user") == name for route in self.routes.values())
-
-    async def publish(self, *, disconnect: bool = False) -> None:
-        """With `disconnect`, it also closes all connections to notebooks. Signed-in browsers open them again."""
+    async def publish(self) -> None:
+        """If a session has ended, it also closes all connections to notebooks. Signed-in browsers open them again."""
         async with self.lock:
             entries = self.map_entries()
+            disconnect = has_ended_session()
             try:
                 version = (await ask(f"prepare map {MAP}")).split()[-1]
                 for entry in entries:
@@ -69,6 +67,12 @@ class HAProxy(Proxy):  # type: ignore[misc]
                 key = f"{routespec.split('/')[2]}/{session['secret']}"
                 entries.append(f"{key} {target.hostname}|{target.port}|{certificate_name(session['uid'])}")
         return entries
+
+
+def has_ended_session() -> bool:
+    """Asks the proxy's file, which outlasts a restart of the hub and an update that has failed."""
+    published = {line.split()[0].rpartition("/")[2] for line in MAP.read_text().splitlines()}
+    return not published <= {session["secret"] for session in SESSIONS.values()}
 
 
 async def ask(command: str) -> str:

@@ -116,10 +116,10 @@ class LinkAuthenticator(Authenticator):  # type: ignore[misc]
     async def review(self, names: list[str]) -> None:
         """Ends the sessions of those users who have lost their access. Their jobs go on, like all others."""
         reasons = await asyncio.gather(*map(sessions.end_if_invalid, names))
-        ended = {name: reason for name, reason in zip(names, reasons, strict=True) if reason}
-        for name, reason in ended.items():
-            self.log.warning("The session of %s has ended: %s", name, reason)
-        await self.proxy.publish(disconnect=any(map(self.proxy.has_route, ended)))
+        for name, reason in zip(names, reasons, strict=True):
+            if reason:
+                self.log.warning("The session of %s has ended: %s", name, reason)
+        await self.proxy.publish()
         sessions.save()
 
     async def answer(self, _: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
