@@ -1,36 +1,12 @@
 //! Applies rules for lines to texts, repeats them, and takes them back.
 
-use muster_cloudinit::{LineRule, StepKind, parse_document};
+#[path = "common/lines.rs"]
+mod common;
+
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
-/// Each rule with a text before and after it.
-const CASES: [(&str, &str, &str); 17] = [
-    ("{ key: a, value: 2, separator: ':' }", "a:1\n", "a:2\n"),
-    ("{ key: a, value: 2 }", "A 1\n", "A 2\n"),
-    ("{ key: a, value: 2 }", "a\n", "a=2\n"),
-    ("{ key: a, absent: true }", "a\nMatch c\na 1\n", "Match c\n"),
-    ("b", "a", "a\nb\n"),
-    ("b", "b\r\na\r\n", "b\r\na\r\n"),
-    ("b", "a\r\n", "a\r\nb\r\n"),
-    (r#""a\nb""#, "b\n", "b\na\nb\n"),
-    ("{ match: '^a', line: b }", "a 1\nc\n", "b\nc\n"),
-    ("{ match: '^#?a ', line: a 3 }", "#a 1\na 2\n", "#a 1\na 3\n"),
-    ("{ match: '^a', absent: true }", "a 1\nb\na 2", "b\n"),
-    ("{ key: a, value: 2 }", "ab = 1\n  a = 1\n", "ab = 1\n  a = 2\n"),
-    ("{ key: a, value: 2, separator: ' ' }", "b 1\nMatch User c\na 1\n", "b 1\na 2\nMatch User c\na 1\n"),
-    ("{ key: a, value: 2, section: s }", "[s]\n\n[t]\na=1\n", "[s]\na=2\n\n[t]\na=1\n"),
-    ("{ key: a, value: 2, section: s }", "a=1\n", "a=1\n[s]\na=2\n"),
-    ("{ key: a, value: 2, section: s }", "\u{feff}[s]\na=1\n", "\u{feff}[s]\na=2\n"),
-    ("{ line: b, before: '^exit' }", "a\nexit 0\n", "a\nb\nexit 0\n"),
-];
-
-fn rule(text: &str) -> LineRule {
-    let document = format!("muster: {{ reload: [{{ kind: lines, name: /etc/ssh/sshd_config, lines: [{text}] }}] }}");
-    let steps = parse_document(&document).expect("the rule is valid").steps;
-    let StepKind::Lines(lines) = &steps[0].kind else { panic!("{steps:?}") };
-    lines.rules[0].clone()
-}
+use self::common::{CASES, check_rule, rule};
 
 #[test]
 fn a_rule_changes_only_its_line_and_is_taken_back() {
@@ -72,12 +48,6 @@ proptest! {
         case in 0..CASES.len(),
         text in prop::string::bytes_regex(r"((a|b|a=1|a 2|#a 1|\[s\]|\[t\]|exit|Match c|(?-u:\xe4)|)\r?\n){0,6}(a|a=1|c)?").unwrap(),
     ) {
-        let rule = rule(CASES[case].0);
-        let change = rule.apply(&text, None, &[]);
-        prop_assume!(change.is_ok());
-        let change = change.unwrap();
-        prop_assert_eq!(&rule.apply(&change.content, None, &[]).unwrap().content, &change.content);
-        let undone = change.history.undone(&change.content).unwrap();
-        prop_assert_eq!(undone.escape_ascii().to_string(), text.escape_ascii().to_string());
+        prop_assume!(check_rule(&rule(CASES[case].0), &text));
     }
 }

@@ -1,5 +1,7 @@
 //! Passes an input to one of our parsers and checks its properties.
 
+mod archives;
+
 // The code for Occopus' scalars is private to its crate, so its files are compiled into this one, with their tests by `proptest`.
 #[path = "../../../core/occopus/src/dump.rs"]
 mod dump;
@@ -21,6 +23,8 @@ mod tftp;
 mod cloud_config;
 #[path = "../../../core/gossip/tests/common/bytes.rs"]
 mod gossip;
+#[path = "../../../core/cloudinit/tests/common/lines.rs"]
+mod lines;
 #[path = "../../../base/types/tests/common/text.rs"]
 mod names;
 #[path = "../../../clients/netboot/tests/common/packets.rs"]
@@ -50,7 +54,7 @@ macro_rules! text {
 }
 
 /// `cargo xtask soak fuzz` uses the same names.
-const TARGETS: [(&str, Check); 10] = [
+const TARGETS: [(&str, Check); 12] = [
     ("yaml", text!(yaml::check_yaml)),
     ("node-sets", text!(node_set)),
     ("templates", |bytes| {
@@ -68,7 +72,17 @@ const TARGETS: [(&str, Check); 10] = [
     ("durations", text!(yaml::check_duration)),
     ("dhcp", netboot::check_dhcp),
     ("tftp", netboot::check_tftp),
+    ("lines", line_rules),
+    ("archives", archives::check),
 ];
+
+fn line_rules(text: &[u8]) {
+    static RULES: LazyLock<Vec<muster_cloudinit::LineRule>> =
+        LazyLock::new(|| lines::CASES.iter().map(|(rule, _, _)| lines::rule(rule)).collect());
+    for rule in RULES.iter() {
+        lines::check_rule(rule, text);
+    }
+}
 
 fn node_set(text: &str) {
     // Expanding a million names takes a second, in which a thousand small sets can be tested.

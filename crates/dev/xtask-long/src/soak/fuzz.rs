@@ -19,7 +19,7 @@ struct Target {
     seeds: &'static [&'static str],
 }
 
-const TARGETS: [Target; 10] = [
+const TARGETS: [Target; 12] = [
     Target { name: "yaml", inputs: 2_000_000, seeds: &["examples", "recipes", "crates/base/doc/tests/yaml.rs"] },
     Target { name: "node-sets", inputs: 400_000, seeds: &["crates/base/types/src/nodeset/tests.rs"] },
     Target {
@@ -38,6 +38,8 @@ const TARGETS: [Target; 10] = [
     Target { name: "durations", inputs: 3_000_000, seeds: &["crates/base/doc/src/scalar.rs"] },
     Target { name: "dhcp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/dhcp.txt"] },
     Target { name: "tftp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/tftp.txt"] },
+    Target { name: "lines", inputs: 300_000, seeds: &["crates/core/cloudinit/tests/common/lines.rs"] },
+    Target { name: "archives", inputs: 10_000, seeds: &["crates/dev/fuzz/src/archives.rs"] },
 ];
 
 /// Each uses one CPU.

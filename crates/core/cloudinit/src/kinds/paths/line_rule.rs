@@ -256,7 +256,8 @@ impl LineRule {
         let new_section = self.section.as_ref().filter(|_| last.is_none());
         let at = if new_section.is_some() { lines.len() } else { last.map_or(0, |last| last + 1) };
         if let Some(previous) = lines[..at].last_mut().filter(|line| !line.ends_with(b"\n")) {
-            previous.extend(end);
+            // Its own carriage return must not become a part of the line break, which an undo removes.
+            previous.extend(if previous.ends_with(b"\r") { b"\r\n" } else { end });
             history.has_added_line_break = true;
         }
         history.has_added_section |= new_section.is_some();

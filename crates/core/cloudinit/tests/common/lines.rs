@@ -1,0 +1,43 @@
+//! Properties of the rules for lines, which the tests and the fuzzer check.
+
+use muster_cloudinit::{LineRule, StepKind, parse_document};
+
+/// Each rule with a text before and after it.
+pub(crate) const CASES: [(&str, &str, &str); 18] = [
+    ("{ key: a, value: 2, separator: ':' }", "a:1\n", "a:2\n"),
+    ("{ key: a, value: 2 }", "A 1\n", "A 2\n"),
+    ("{ key: a, value: 2 }", "a\n", "a=2\n"),
+    ("{ key: a, absent: true }", "a\nMatch c\na 1\n", "Match c\n"),
+    ("b", "a", "a\nb\n"),
+    ("b", "a\r", "a\r\r\nb\n"),
+    ("b", "b\r\na\r\n", "b\r\na\r\n"),
+    ("b", "a\r\n", "a\r\nb\r\n"),
+    (r#""a\nb""#, "b\n", "b\na\nb\n"),
+    ("{ match: '^a', line: b }", "a 1\nc\n", "b\nc\n"),
+    ("{ match: '^#?a ', line: a 3 }", "#a 1\na 2\n", "#a 1\na 3\n"),
+    ("{ match: '^a', absent: true }", "a 1\nb\na 2", "b\n"),
+    ("{ key: a, value: 2 }", "ab = 1\n  a = 1\n", "ab = 1\n  a = 2\n"),
+    ("{ key: a, value: 2, separator: ' ' }", "b 1\nMatch User c\na 1\n", "b 1\na 2\nMatch User c\na 1\n"),
+    ("{ key: a, value: 2, section: s }", "[s]\n\n[t]\na=1\n", "[s]\na=2\n\n[t]\na=1\n"),
+    ("{ key: a, value: 2, section: s }", "a=1\n", "a=1\n[s]\na=2\n"),
+    ("{ key: a, value: 2, section: s }", "\u{feff}[s]\na=1\n", "\u{feff}[s]\na=2\n"),
+    ("{ line: b, before: '^exit' }", "a\nexit 0\n", "a\nb\nexit 0\n"),
+];
+
+pub(crate) fn rule(text: &str) -> LineRule {
+    let document = format!("muster: {{ reload: [{{ kind: lines, name: /etc/ssh/sshd_config, lines: [{text}] }}] }}");
+    let steps = parse_document(&document).expect("the rule is valid").steps;
+    let StepKind::Lines(lines) = &steps[0].kind else { panic!("{steps:?}") };
+    lines.rules[0].clone()
+}
+
+/// A repeated rule changes nothing, and its undo restores every byte. Returns false if the rule refuses the text.
+pub(crate) fn check_rule(rule: &LineRule, text: &[u8]) -> bool {
+    let Ok(change) = rule.apply(text, None, &[]) else { return false };
+    let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
+    let again = rule.apply(&change.content, None, &[]).expect("the rule accepts its own result");
+    assert_eq!(shown(&again.content), shown(&change.content), "{rule:?} is repeated on {}", shown(text));
+    let undone = change.history.undone(&change.content).expect("nobody has edited the line");
+    assert_eq!(shown(&undone), shown(text), "{rule:?} is undone");
+    true
+}
