@@ -9,7 +9,7 @@ import { useCaller } from "../caller";
 import { plural } from "../format";
 import { nodeSet } from "../node-set";
 import { Field, Opens, OperationDialog } from "../parts/action";
-import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table, Time } from "../parts/basics";
+import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table, Time, toneOf } from "../parts/basics";
 import { Editor, type Source } from "./editor";
 import { ResourceProblems } from "./health";
 import { groupBy } from "./nodes";
@@ -147,10 +147,15 @@ export function Plan({ change, applied }: PlanProps) {
 const isEmpty = (plan: Api["PlanResult"]) =>
   plan.changes.length === 0 && plan.actions.every(({ verb }) => verb === "keep");
 
+/** An existing host is neither created nor removed. */
+const verbOf = ({ verb, host_name }: Api["Action"]) =>
+  (host_name && ({ create: "add", remove: "release" } as Record<string, string>)[verb]) || verb;
+
 const summary = (plan: Api["PlanResult"]) =>
-  Object.entries(plan.summary)
-    .filter(([, count]) => count > 0)
-    .map(([verb, count]) => `${count} to ${verb}`)
+  ["create", "add", "start", "configure", "replace", "remove", "release", "keep"]
+    .map((verb) => ({ verb, count: plan.actions.filter((action) => verbOf(action) === verb).length }))
+    .filter(({ count }) => count > 0)
+    .map(({ verb, count }) => `${count} to ${verb}`)
     .concat(plan.changes.length > 0 ? [plural(plan.changes.length, "other change")] : [])
     .join(", ");
 
@@ -161,9 +166,15 @@ const Names = ({ of }: { of: { node: string }[] }) => (
   </>
 );
 
+/** The hosts whose names are not those of their nodes. */
+function Hosts({ of }: { of: Api["Action"][] }) {
+  const hosts = of.flatMap(({ node, host_name }) => (host_name && host_name !== node ? [host_name] : []));
+  return hosts.length > 0 ? <small>on {nodeSet(hosts)}</small> : null;
+}
+
 const remarks = (action: Api["Action"]) =>
   [
-    action.steps.length > 0 && `Steps: ${action.steps.join(", ")}`,
+    action.effects?.join("; ") || (action.steps.length > 0 && `Steps: ${action.steps.join(", ")}`),
     action.verb !== "keep" && action.needs.length > 0 && `After: ${action.needs.join(", ")}`,
     action.extra && `Only the surplus machine ${action.machine}`,
     action.spared && `Keeps its machine, although ${action.spared}`,
@@ -177,13 +188,13 @@ function Actions({ actions }: { actions: Api["Action"][] }) {
   const sorted = actions.toSorted((a, b) => order.indexOf(a.verb) - order.indexOf(b.verb));
   return (
     <Table columns={["Action", "Nodes and reason"]}>
-      {groupBy(sorted, (action) => `${action.verb} ${action.reason} ${remarks(action)}`).map(([, same]) => (
+      {groupBy(sorted, (action) => `${verbOf(action)} ${action.reason} ${remarks(action)}`).map(([, same]) => (
         <tr class="wraps">
           <td>
-            <Badge state={same[0].verb} />
+            <Badge state={verbOf(same[0])} tone={toneOf(same[0].verb)} />
           </td>
           <td class="text">
-            <Names of={same} />
+            <Names of={same} /> <Hosts of={same} />
             <p>
               <Message text={same[0].reason} checks={same[0].failing} />
             </p>
@@ -199,21 +210,35 @@ function Actions({ actions }: { actions: Api["Action"][] }) {
   );
 }
 
+/** `file /etc/motd` for the item `file:/etc/motd` of a configuration. */
+const itemOf = ({ kind, name }: Api["ResourceChange"]) =>
+  kind === "configuration" ? name.match(/^([a-z_]+):(.*?)(:[0-9a-f]{8})?$/) : null;
+
+function Resource({ of }: { of: Api["ResourceChange"] }) {
+  const item = itemOf(of);
+  return (
+    <>
+      {item ? item[1].replaceAll("_", " ") : of.kind} <span class="name">{item ? item[2] : of.name}</span>{" "}
+      {of.node && <small>on {of.node}</small>}
+    </>
+  );
+}
+
 const Changes = ({ changes }: { changes: Api["ResourceChange"][] }) => (
   <Table columns={["Change", "Resource and reason"]}>
-    {changes.map(({ verb, kind, name, node, reason, risk }) => (
+    {changes.map((change) => (
       <tr class="wraps">
         <td>
-          <Badge state={verb} />
+          <Badge state={change.verb === "remove" && itemOf(change) ? "undo" : change.verb} tone={toneOf(change.verb)} />
         </td>
         <td class="text">
-          {kind} <span class="name">{name}</span> {node && <small>on {node}</small>}
+          <Resource of={change} />
           <p>
-            <Message text={reason} />
+            <Message text={change.reason} />
           </p>
-          {risk.loses_data && <Badge state="loses data" tone="bad" />}
-          {risk.interrupts_work && <Badge state="interrupts work" tone="warn" />}
-          {risk.opens_access && <Badge state="opens access" tone="warn" />}
+          {change.risk.loses_data && <Badge state="loses data" tone="bad" />}
+          {change.risk.interrupts_work && <Badge state="interrupts work" tone="warn" />}
+          {change.risk.opens_access && <Badge state="opens access" tone="warn" />}
         </td>
       </tr>
     ))}
