@@ -150,10 +150,12 @@ impl Context {
         let mut known = Secrets::read(&pki)?;
         known.extend(secrets::look(compiled, self));
         let providers = self.providers(&name, wanted(compiled, record.as_ref()), &known).await?;
-        if record.as_ref().is_none_or(|record| record.reading.hosts.is_empty()) {
+        let mut recorded = record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default();
+        if recorded.is_empty() {
             number_as_recorded(compiled, &providers)?;
+        } else {
+            keep_returning_hosts(compiled, &mut recorded, &providers)?;
         }
-        let recorded = record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default();
         number_booted(compiled, recorded, &providers)?;
         let redactor = Redactor::new(known.values().cloned().collect());
         compiled.hide_derived_secrets(redactor.clone());
@@ -468,7 +470,28 @@ pub(crate) fn number_as_recorded(compiled: &mut Compiled, providers: &Providers)
     Ok(())
 }
 
-/// The same for physical machines, also for one whose MAC address has changed. `places`: those of the existing nodes.
+/// A host that is back in the file before it was released keeps its node. `places`: the hosts of the last run's file.
+fn keep_returning_hosts(
+    compiled: &mut Compiled,
+    places: &mut BTreeMap<NodeName, String>,
+    providers: &Providers,
+) -> Result<(), Failure> {
+    let Some(hosts) = providers.existing_hosts() else { return Ok(()) };
+    if hosts.recorded()?.iter().all(|(_, node)| node.as_ref().is_none_or(|node| places.contains_key(node))) {
+        return Ok(());
+    }
+    for host in compiled.hosts() {
+        if !places.values().any(|place| *place == host.place)
+            && let Some(node) = hosts.node_on(&host.machine)?
+        {
+            places.entry(node).or_insert(host.place);
+        }
+    }
+    compiled.keep_hosts(places);
+    Ok(())
+}
+
+/// The same as `number_as_recorded` for physical machines, also for one whose MAC address has changed. `places`: those of the existing nodes.
 pub(crate) fn number_booted(
     compiled: &mut Compiled,
     mut places: BTreeMap<NodeName, String>,

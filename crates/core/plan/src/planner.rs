@@ -430,7 +430,9 @@ fn check(inputs: &Inputs, actions: &[Action]) {
     for machine in actions.iter().filter_map(|action| action.machine.as_ref()) {
         *mentioned.entry(machine).or_default() += 1;
     }
-    for machine in inputs.observed.iter().filter(|_| inputs.policy.only.is_none()) {
+    // A node that leaves has no action while the run excludes it.
+    for machine in inputs.observed.iter().filter(|it| inputs.policy.only.is_none() && !inputs.policy.excludes(&it.name))
+    {
         assert_eq!(mentioned.get(&machine.id), Some(&1), "every listed machine is in one action");
     }
     assert!(actions.iter().all(|a| a.verb == Verb::Remove || !a.extra), "a surplus machine is removed");

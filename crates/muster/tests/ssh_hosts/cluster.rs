@@ -248,9 +248,12 @@ fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
     assert_says(&lab.muster("exec a3 -- hostname").exits(64), &["there is no a3"]);
     assert_eq!(lab.muster("status --json").json()["nodes"][1]["host"], "a2");
 
-    lab.describe_with("node_names: hosts", "", "hosts: [a1, a3]");
-    lab.muster("up --yes --limit a3").success();
+    lab.describe("hosts: [a1]");
+    lab.muster("up --yes --limit a1").success();
     assert_says(&lab.muster("plan").success(), &["web-2  release: ", "(host a2"]);
+
+    lab.describe_with("node_names: hosts", "", "hosts: [a1, a2, a3]");
+    assert_says(&lab.muster("up").success(), &["add 1", "3 of 3 ready"]);
     assert_says(&lab.muster("exec a* -- hostname").success(), &["it does not mean the hosts a[1-2]"]);
     lab.muster("down --yes").success();
 }
