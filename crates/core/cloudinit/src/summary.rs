@@ -1,8 +1,11 @@
 //! Says what the steps of an edit do, in the words of a cluster file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Grant, GrantKind, Item, Purpose, Step, grants};
+
+/// More packages are only counted.
+const PACKAGES_SHOWN_MAX: usize = 8;
 
 /// The steps that a run has to do, compared with those that the node has applied.
 pub struct Edit<'a> {
@@ -10,6 +13,8 @@ pub struct Edit<'a> {
     pub wanted: &'a [Step],
     /// The ids of the steps that run.
     pub running: &'a [String],
+    /// The recipe of each file, by its path, and of each other item, by its name.
+    pub recipes: &'a BTreeMap<String, String>,
 }
 
 impl Edit<'_> {
@@ -17,17 +22,47 @@ impl Edit<'_> {
     pub fn summary(&self) -> Vec<String> {
         let gained = &grants(self.wanted) - &grants(self.applied);
         let (mut accounts, mut others) = (Vec::new(), Vec::new());
+        let new_recipes = self.new_recipes();
         for id in self.running {
             match self.wanted.iter().find(|step| step.id.as_str() == id) {
                 Some(step) => match user_of(step) {
                     Some(user) => accounts.push(self.of_user(user, &gained)),
-                    None => others.push(self.of_step(step)),
+                    None => match self.recipe_of(step).filter(|recipe| new_recipes.contains(recipe)) {
+                        Some(recipe) => others.push(format!("sets up the recipe {recipe}")),
+                        None => others.push(self.of_step(step)),
+                    },
                 },
                 None => others.push(format!("runs {id}")),
             }
         }
         let mut seen = BTreeSet::new();
         accounts.into_iter().chain(others).filter(|phrase| seen.insert(phrase.clone())).collect()
+    }
+
+    /// Those of which the node has no file yet.
+    fn new_recipes(&self) -> BTreeSet<&str> {
+        let of_files = |steps: &[Step]| -> BTreeSet<&str> {
+            steps
+                .iter()
+                .filter(|step| step.purpose() == Purpose::File)
+                .filter_map(|step| self.recipe_of(step))
+                .collect()
+        };
+        &of_files(self.wanted) - &of_files(self.applied)
+    }
+
+    /// `None` for the step that installs packages, which has those of the group too.
+    fn recipe_of(&self, step: &Step) -> Option<&str> {
+        let item = step
+            .effects()
+            .into_iter()
+            .map(|effect| effect.item)
+            .next()
+            .filter(|item| !matches!(item, Item::Package(_)))?;
+        item.path()
+            .and_then(|path| self.recipes.get(path))
+            .or_else(|| self.recipes.get(&item.to_string()))
+            .map(String::as_str)
     }
 
     fn had(&self, item: &Item) -> bool {
@@ -63,7 +98,9 @@ impl Edit<'_> {
         let items: Vec<Item> = step.effects().into_iter().map(|effect| effect.item).collect();
         match (step.purpose(), items.first()) {
             (Purpose::File, Some(Item::Absence(path))) => format!("deletes {path}"),
-            (Purpose::File, Some(Item::Line { path, .. })) => format!("{verb} lines of {path}"),
+            (Purpose::File, Some(Item::Line { path, .. })) => {
+                format!("{} lines of {path}", if before.is_none() { "edits" } else { verb })
+            }
             // The node may have had the file before the cluster.
             (Purpose::File, _) if before.is_none() => format!("writes {name}"),
             (Purpose::File, _) => format!("{verb} {name}"),
@@ -73,6 +110,7 @@ impl Edit<'_> {
             (Purpose::Packages, _) => self.of_packages(id, &items),
             (Purpose::Software, _) => format!("installs {name}"),
             (Purpose::Service, Some(Item::Unit(unit))) if verb == "restores" => format!("updates the unit {unit}"),
+            (Purpose::Service, Some(Item::Unit(unit))) if before.is_none() => format!("manages the unit {unit}"),
             (Purpose::Service, Some(Item::Unit(unit))) => format!("{verb} the unit {unit}"),
             (Purpose::Service, Some(Item::Ensured(name))) => format!("ensures {name}"),
             (Purpose::Service, _) => format!("reloads {name}"),
@@ -94,7 +132,11 @@ impl Edit<'_> {
         let new: Vec<&str> =
             new.filter_map(|item| if let Item::Package(name) = item { Some(name.as_str()) } else { None }).collect();
         // A host may have had them before the cluster.
-        let names = if new.is_empty() { "the listed packages".to_owned() } else { new.join(", ") };
+        let names = match new.len() {
+            0 => "the listed packages".to_owned(),
+            1..=PACKAGES_SHOWN_MAX => new.join(", "),
+            count => format!("{count} packages"),
+        };
         format!("installs {names} if missing")
     }
 }
@@ -113,14 +155,18 @@ mod tests {
         let [old, new] = [old, new].map(|text| parse_document(&format!("#cloud-config\n{text}")).unwrap());
         let Change::Converge(running) = diff(&old, &new) else { panic!("no step runs") };
         let running: Vec<String> = running.iter().map(ToString::to_string).collect();
-        Edit { applied: &old.steps, wanted: &new.steps, running: &running }.summary().join("; ")
+        let recipes = ["/etc/app/one", "/etc/app/two"].map(|path| (path.to_owned(), "app".to_owned())).into();
+        Edit { applied: &old.steps, wanted: &new.steps, running: &running, recipes: &recipes }.summary().join("; ")
     }
 
     #[test]
     fn edits_are_told_in_the_words_of_the_file() {
         const SUDO: &str = "users: [{ name: bob, sudo: 'ALL=(ALL) ALL' }]";
         const MOTD: &str = "write_files: [{ path: /etc/motd, content: one }]";
+        const APP: &str = "write_files: [{ path: /etc/app/one, content: one }, { path: /etc/app/two, content: two }]";
         for (old, new, expected) in [
+            (MOTD, APP, "sets up the recipe app"),
+            (&MOTD.replace("motd", "app/one"), APP, "writes /etc/app/two"),
             ("timezone: UTC", SUDO, "adds user bob, with sudo"),
             ("users: [{ name: bob }]", SUDO, "gives user bob sudo"),
             ("users: [{ name: bob }]", "users: [{ name: bob, shell: /bin/sh }]", "updates user bob"),

@@ -37,6 +37,9 @@ pub struct ResourceChange {
     /// Its node cannot carry it out, for the cause in `reason`.
     #[serde(skip)]
     pub is_refused: bool,
+    /// Its data is lost, but `--restore` would bring it back.
+    #[serde(skip)]
+    pub is_restorable: bool,
     /// `reason` quotes the errors of a program, which may have a time or a process id. The hash of a plan leaves it out.
     #[serde(skip)]
     pub quotes_errors: bool,
@@ -100,6 +103,7 @@ impl ResourceChange {
             protected: false,
             irreversible: false,
             is_refused: false,
+            is_restorable: false,
             quotes_errors: false,
             node: None,
             steps: None,

@@ -98,7 +98,11 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     }
     context.printer.line(&format!("wrote {}", output.display()));
     let shown = if output == Path::new(paths::DEFAULT_FILE) { String::new() } else { format!(" {}", output.display()) };
-    context.printer.hint(&format!("`muster plan{shown}` shows what would be created, `muster up{shown}` creates it"));
+    context.printer.hint(&if hosts.is_some() || inventory.is_some() {
+        format!("`muster plan{shown}` shows what would change, `muster up{shown}` adds the hosts")
+    } else {
+        format!("`muster plan{shown}` shows what would be created, `muster up{shown}` creates it")
+    });
     Ok(ExitStatus::DONE)
 }
 

@@ -89,10 +89,18 @@ impl EngineError {
         if lines.is_empty() {
             return Self::Protected { nodes };
         }
+        let restorable =
+            plan.changes().iter().filter(|change| change.is_restorable).filter_map(|change| change.node.as_ref());
+        let restorable = fold_names(restorable.filter(|node| nodes.contains(node)).map(NodeName::as_str));
         let nodes = fold_names(nodes.iter().map(NodeName::as_str));
+        let condition = if restorable.is_empty() {
+            "if you have a backup or do not need it".to_owned()
+        } else {
+            format!("run `muster up --restore {restorable}`; only to go on without the data")
+        };
         Self::DataAtRisk {
             message: format!("data on {nodes} could be lost, so nothing was changed:\n  {}", lines.join("\n  ")),
-            hint: format!("if you have a backup or do not need it, add `--allow-destroy={nodes}`"),
+            hint: format!("{condition}, add `--allow-destroy={nodes}`"),
         }
     }
 

@@ -12,10 +12,14 @@ use muster_recipe::Recipe;
 use muster_spec::HostSpec;
 use muster_types::{NodeName, fold_names};
 
+use super::FirstFile;
 use super::users::{self, User};
-use super::{FirstFile, heading};
 use crate::new_file::{NAMES_AFTER_HOSTS, NewFile, reference, scalar};
 
+const HEADING: &str = "# muster plan     show what would change\n\
+                       # muster up       add the hosts; run it again after each edit\n\
+                       # muster status   show the state of all nodes\n\
+                       # muster down     release the hosts, and list what remains on them\n";
 /// The variable of a recipe that lists users with their ids.
 const USERS: &str = "users";
 
@@ -54,7 +58,7 @@ pub async fn write_for_hosts(first: FirstFile<'_>, hosts: ExistingHosts<'_>, con
     require_answers(&examined)?;
     warn_of_findings(&examined, context);
 
-    let mut text = heading(first.name) + NAMES_AFTER_HOSTS;
+    let mut text = format!("{HEADING}cluster: {}\n{NAMES_AFTER_HOSTS}", first.name);
     if examined.iter().any(|host| host.has_firewall) {
         // Jobs of Slurm listen on changing ports.
         let is_slurm = first.recipe.is_some_and(|recipe| recipe.name == "slurm");

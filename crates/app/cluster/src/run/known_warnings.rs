@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use muster_types::ClusterName;
+use muster_types::{ClusterName, NodeName, NodeSet};
 
 use crate::context::Context;
 
@@ -12,7 +12,8 @@ const DOCUMENT: &str = "known-warnings.json";
 pub(super) fn show(warnings: &[String], is_preview: bool, cluster: &ClusterName, context: &Context) {
     let shows_all = is_preview || warnings.is_empty() || !context.reporter.wants_details();
     let known = if shows_all { BTreeSet::new() } else { read(cluster, context) };
-    let (known, new): (Vec<&String>, Vec<&String>) = warnings.iter().partition(|warning| known.contains(*warning));
+    let (known, new): (Vec<&String>, Vec<&String>) =
+        warnings.iter().partition(|warning| for_each_node(warning).is_subset(&known));
     for warning in new {
         context.reporter.warning(warning);
     }
@@ -23,13 +24,10 @@ pub(super) fn show(warnings: &[String], is_preview: bool, cluster: &ClusterName,
     }
 }
 
-/// After a successful run. A run that changes no node has no warnings about systems, so it forgets none.
-pub(super) fn record(warnings: &[String], changes_nodes: bool, cluster: &ClusterName, context: &Context) {
+/// After a successful run, which has changed these nodes.
+pub(super) fn record(warnings: &[String], changed: &BTreeSet<NodeName>, cluster: &ClusterName, context: &Context) {
     let before = read(cluster, context);
-    let mut known: BTreeSet<String> = warnings.iter().cloned().collect();
-    if !changes_nodes {
-        known.extend(before.iter().cloned());
-    }
+    let known = known_after(&before, warnings, changed);
     if known != before
         && let Err(error) = context.documents_of(cluster).put_json(DOCUMENT, &known)
     {
@@ -38,7 +36,40 @@ pub(super) fn record(warnings: &[String], changes_nodes: bool, cluster: &Cluster
     }
 }
 
+/// A run warns only about the nodes that it changes, so the warnings about the others remain.
+fn known_after(before: &BTreeSet<String>, warnings: &[String], changed: &BTreeSet<NodeName>) -> BTreeSet<String> {
+    let node_of = |warning: &String| warning.split_once(": ")?.0.parse::<NodeName>().ok();
+    let of_others = before.iter().filter(|warning| node_of(warning).is_some_and(|node| !changed.contains(&node)));
+    warnings.iter().flat_map(|warning| for_each_node(warning)).chain(of_others.cloned()).collect()
+}
+
+/// Repeats a warning that begins with a node set for each of its nodes.
+fn for_each_node(warning: &str) -> BTreeSet<String> {
+    let repeated = || {
+        let (nodes, text) = warning.split_once(": ").filter(|(nodes, _)| !nodes.contains(' '))?;
+        Some(NodeSet::parse(nodes).ok()?.names()?.iter().map(|node| format!("{node}: {text}")).collect())
+    };
+    repeated().unwrap_or_else(|| [warning.to_owned()].into())
+}
+
 /// If they cannot be read, the warnings are shown again.
 fn read(cluster: &ClusterName, context: &Context) -> BTreeSet<String> {
     context.documents_of(cluster).json(DOCUMENT).ok().flatten().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_stays_known_when_a_run_changes_other_nodes() {
+        let nodes = |names: &[&str]| names.iter().map(|name| name.parse().unwrap()).collect();
+        let warnings = ["n[1-3]: untested".to_owned(), "no backup covers pages: none is set".to_owned()];
+        let first = known_after(&BTreeSet::new(), &warnings, &nodes(&["n1", "n2", "n3"]));
+        assert!(for_each_node("n1: untested").is_subset(&first) && for_each_node(&warnings[1]).is_subset(&first));
+        assert!(!for_each_node("n[3-4]: untested").is_subset(&first));
+
+        let second = known_after(&first, &["n1: untested".to_owned()], &nodes(&["n1", "n2"]));
+        assert_eq!(Vec::from_iter(second), ["n1: untested", "n3: untested"]);
+    }
 }

@@ -46,7 +46,7 @@ fn a_reload_runs_once_more_and_starts_nothing_that_leaves() {
 
     lab.up_with(&watched("/etc/nginx/conf.d/own.conf", "server { listen 8081; }", "systemctl reload nginx")).success();
     lab.wait_for_sites(":8081");
-    assert_says(&lab.muster("down --dry-run").success(), &["reload:own"]);
+    assert_says(&lab.muster("down --dry-run").success(), &["undo reload own"]);
     lab.muster("down --yes").success();
     lab.wait_for_sites("");
 }

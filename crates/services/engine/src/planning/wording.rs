@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_cloudinit::Edit;
+use muster_cloudinit::{Edit, parse_document};
 use muster_plan::{Action, Plan, Verb};
 use muster_store::Reading;
 use muster_types::NodeName;
@@ -24,8 +24,12 @@ pub(crate) fn effects(
 
     let comparison = Comparison::new(engine, desired_state, prepared);
     let of_node = |action: &Action| {
-        let (applied, wanted) = (comparison.applied(&action.node, action.verb), comparison.render(&action.node, 0)?);
-        let phrases = Edit { applied: &applied, wanted: &wanted, running: &action.steps }.summary();
+        let applied = comparison.applied(&action.node, action.verb);
+        let rendered = comparison.rendered(&action.node, 0)?;
+        let wanted = parse_document(&rendered.document).ok()?.steps;
+        let phrases =
+            Edit { applied: &applied, wanted: &wanted, running: &action.steps, recipes: &rendered.origins.recipes }
+                .summary();
         Some((action.node.clone(), phrases.iter().map(|phrase| comparison.cleaned(phrase)).collect()))
     };
     edited.into_iter().filter_map(of_node).collect()

@@ -259,7 +259,9 @@ impl FilePlan<'_> {
         resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
 
         let closings = prepared.defer_closings();
-        let (warnings, changes_nodes) = (prepared.lasting_warnings().to_vec(), !prepared.keeps_all_nodes());
+        let warnings = prepared.lasting_warnings().to_vec();
+        let changed = prepared.actions().iter().filter(|action| action.verb != muster_plan::Verb::Keep);
+        let changed = changed.map(|action| action.node.clone()).collect();
         let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
         let result = runner.up(compiled, prepared, Some((&handover.last.nodes, &handover))).await;
         if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
@@ -301,7 +303,7 @@ impl FilePlan<'_> {
             }
         }
         if result == VersionResult::Succeeded && context.reporter.wants_details() {
-            known_warnings::record(&warnings, changes_nodes, &opened.name, context);
+            known_warnings::record(&warnings, &changed, &opened.name, context);
         }
         Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }

@@ -67,6 +67,7 @@ pub(super) fn plan(
         let key = format!("{prefix}{}", change.name);
         if node.backed_up().any(|covered| *covered == key) {
             change.reason = format!("{LOST}; `muster up --restore {}` brings it back from its backup", node.name);
+            change.is_restorable = true;
         }
         let is_restored = restores.get(&node.name).and_then(Option::as_ref).is_some_and(|it| it.keys.contains(&key));
         !is_restored && !shared.contains(&(node.group.clone(), key))
