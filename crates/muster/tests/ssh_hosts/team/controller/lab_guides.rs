@@ -24,7 +24,7 @@ fn with_terminal(mut person: Person) -> Person {
 }
 
 /// A debug build reads its built-in recipes from the checkout, which the host of a controller lacks.
-fn copy_recipes(site: &Site, person: &Person, host: &str) {
+pub(super) fn copy_recipes(site: &Site, person: &Person, host: &str) {
     let root = env!("CARGO_MANIFEST_DIR").strip_suffix("/crates/muster").unwrap();
     let ssh = format!("ssh -F {} -o BatchMode=yes {host}", person.ssh_config().display());
     person.runs(&format!("tar -C {root} -c recipes | {ssh} 'cat >recipes.tar'")).success();
@@ -38,10 +38,6 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     let hosts = SshHosts::imitating(Imitation::Ubuntu2404, 4, &[SLURM, "acl,rclone,restic"], &crate::program());
     let site = Site::on(hosts, 4);
     let (ann, bob) = (with_terminal(site.person("ann")), site.person("bob"));
-    for host in ["a3", "a4"] {
-        site.hosts.run(host, "useradd -m vault");
-        site.authorize(&ann, host, "vault");
-    }
     copy_recipes(&site, &ann, "a4");
     let mail = MailServer::start("10.91.0.1:0");
     let watcher = HttpMock::start("10.91.0.1:0", |_| (200, Vec::new()));
@@ -53,14 +49,19 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
             .replace("vault@n4/", &format!("vault@{}/", site.hosts.host("a4").address()))
     };
 
-    for name in ["hosts", "software", "slurm", "changes", "colleague"] {
+    for name in ["hosts", "software", "slurm", "changes"] {
         guide::run(&ann.laptop, &page(name));
     }
     // These hosts cannot serve NFS, so the homes are shared by SFTP.
     let plan = ann.runs("muster plan").success();
     assert!(plan.stdout.contains("port 111") && !plan.stdout.contains("NFS"), "{plan}");
 
+    for host in ["a3", "a4"] {
+        site.hosts.run(host, "useradd --system --create-home vault");
+        site.authorize(&ann, host, "vault");
+    }
     let colleague = page("colleague");
+    guide::run(&ann.laptop, &colleague);
     let of_bob = guide::blocks(&colleague).into_iter().find(|block| block.info == ["sh", "example"]).unwrap();
     assert_says(&bob.types(&of_bob.text).success(), &["Connected as bob with the role admin"]);
 
@@ -68,6 +69,9 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     assert_eq!(mail.wait_mails(1)[0].to, ["admins@example.org"]);
     guide::run(&ann.laptop, &page("backups"));
     assert_eq!(site.hosts.run("a1", "find /root/restored -name first-job -exec cat {} + | sort"), "a2\na3\n");
+    // Bob has the file, but not the password of the backups.
+    bob.laptop.write("cluster.yaml", &fs_err::read_to_string(ann.laptop.work().join("cluster.yaml")).unwrap());
+    assert_says(&bob.types("muster up").success(), &["Nothing to do"]);
 
     let (head, earlier) = (site.hosts.host("a1"), mail.mails().len());
     head.cut_power();
@@ -80,5 +84,6 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     head.reinstall();
     head.accept_host_key();
     site.admit(&ann, "a1", "sudo");
+    site.admit(&bob, "a1", "sudo");
     guide::run(&ann.laptop, repair);
 }
