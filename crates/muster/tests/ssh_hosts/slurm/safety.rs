@@ -97,8 +97,8 @@ fn ends_with_a_power_cut(campus: &Campus) {
     campus.until_state(&job, "CANCELLED");
 
     // This one has no step, but its client is on another node.
-    campus.root(COMPUTE, "systemd-run --uid=student salloc --mem=50 sleep 1d");
-    campus.until(HEAD, "squeue -h -t R -o %j", "sleep");
+    campus.root(COMPUTE, "systemd-run --uid=student salloc --mem=50 -J remote sleep 1d");
+    campus.until(HEAD, "squeue -h -t R -o %j", "remote");
     let job = campus.root(HEAD, &format!("/usr/local/sbin/slurm-lost-jobs clients; {save}; squeue -h -t R -o %i"));
     head.cut_power();
     head.power_on();
