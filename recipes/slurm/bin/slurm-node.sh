@@ -67,7 +67,9 @@ prepare() {
   SLURMD_OPTIONS=
   # shellcheck source=/dev/null
   . /etc/default/slurmd
-  servers=${SLURMD_OPTIONS#--conf-server }
+  # Somebody has replaced the options, and slurmd says best what is wrong with them.
+  case $SLURMD_OPTIONS in *"--conf-server "*) ;; *) return 0 ;; esac
+  servers=${SLURMD_OPTIONS#*--conf-server }
   export SLURM_CONF_SERVER="${servers%% *}"
   if [ ! -e $started ]; then
     slurm-lost-jobs node || exit
