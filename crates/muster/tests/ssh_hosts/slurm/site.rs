@@ -1,4 +1,4 @@
-//! The cluster of slurm-hosts.md on the hosts n-1, n-2 and n-3.
+//! The README's cluster on the hosts n-1, n-2 and n-3.
 
 use std::time::Duration;
 
@@ -30,10 +30,10 @@ impl Site {
         Self { sandbox: Sandbox::new(crate::program()), hosts }
     }
 
-    /// The file of slurm-hosts.md with n-1 as its head, and n-2 as its compute node.
+    /// The README's file with n-1 as its head, and n-2 as its compute node. The nodes are named after their groups.
     pub(super) fn file() -> String {
-        let page = include_str!("../../../../../docs/guides/slurm-hosts.md");
-        let file = &muster_testkit::guide::blocks(page)[0].text;
+        let readme = include_str!("../../../../../README.md");
+        let file = muster_testkit::guide::blocks(readme)[0].text.replace("node_names: hosts\n", "");
         file.replace("[n1]", "[n-1]").replace(r#"["n[2-3]"]"#, "[n-2]")
     }
 
