@@ -138,6 +138,8 @@ test:
       undone: { on: head-1, command: "curl -fsS --cacert /etc/jupyterhub/tls/ca.pem https://$(hostname -I | cut -d ' ' -f 1)/hub/health" }
     - { vars: { port: 22 }, refused: another program listens }
   removed: { on: head-1, command: "! command -v notebook-link && cd / && srun true" }
+  # The package starts its own service, which the hub does not need, only when it is installed.
+  ignore: [haproxy.service]
   loses_data: [head]
   foreign_write: { on: head-1, command: "install -D /etc/os-release /var/lib/jupyterhub/jupyterhub.sqlite" }
   foreign_verify: { on: head-1, command: "cmp /etc/os-release /var/lib/jupyterhub/jupyterhub.sqlite" }

@@ -84,6 +84,22 @@ fn with_apptainer() -> Sandbox {
     sandbox
 }
 
+/// Nodes have no uplink, but need the packages when the recipe returns. In this copy of it, pip finds them in a folder.
+fn with_wheels_of_jupyterhub() -> Sandbox {
+    let sandbox = new_sandbox();
+    let script = r#"
+        mkdir -p recipes/wheels; cp -r "$original" recipes; file=recipes/jupyterhub/recipe.yaml
+        mounts='mounts: { /etc/xdg/pip: ./recipes/wheels }'
+        sed -i "s|^\( *\)image: debian-12\$|&\n\1$mounts|; s|image: debian-12,|& $mounts,|" $file
+        printf '%s\n' '[global]' no-index=true find-links=/etc/xdg/pip > recipes/wheels/pip.conf
+        python3 -m venv downloader
+        downloader/bin/pip download --quiet --dest recipes/wheels --python-version 3.11 --only-binary :all: \
+            $(grep -o 'jupyter[a-z]*==[0-9.]*' $file)"#;
+    let original = concat!(env!("CARGO_MANIFEST_DIR"), "/../../recipes/jupyterhub");
+    guide::shell(&sandbox, &format!("original='{original}'{script}")).wait_within(LIMIT).success();
+    sandbox
+}
+
 fn passes(sandbox: &Sandbox, recipe: &str, scenarios: &str) {
     let report =
         sandbox.start(&["recipe", "test", recipe, "--only", scenarios, "--json"]).wait_within(LIMIT).success().json();
@@ -205,7 +221,7 @@ soak! {
     guide_of_kubernetes: require_micromamba(), follow("kubernetes");
     galaxy: survives_failures("galaxy"), follow("galaxy");
     slurm: protects_data("slurm", 3);
-    jupyterhub: passes(&new_sandbox(), "jupyterhub", "edit,remove");
+    jupyterhub: passes(&with_wheels_of_jupyterhub(), "jupyterhub", "edit,remove");
     notebooks_in_chromium: notebooks_work_in_chromium();
     apptainer: passes(&with_apptainer(), "apptainer", "edit,remove");
     cqueue: protects_data("cqueue", 3);
