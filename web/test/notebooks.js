@@ -201,10 +201,14 @@ await test(async (browser) => {
   await muster("access", "end", "cleo", "--yes");
   await eventually("cleo is signed out", () => isSignedOut(cleo, "cleo"));
 
-  console.log("a stopped notebook leaves no job and no key");
+  console.log("a stopped notebook leaves no job and no key, even if Slurm is down at first");
   // The button works only when the page's scripts have arrived.
   await again.goto(`${hub}/hub/home`, { waitUntil: "networkidle" });
+  await on("head-1", "systemctl stop slurmctld");
   await again.getByText("Stop My Server").click();
+  const hasTried = "journalctl -u jupyterhub | grep 'Cannot cancel job' || true";
+  await eventually("the hub has tried to cancel the job", () => on("head-1", hasTried));
+  await on("head-1", "systemctl start slurmctld");
   await eventually("the job has ended", async () => (await jobsOf("anna")) === "");
   assert.equal(await on("compute-1", "find /tmp -name 'jupyter-*'"), "");
 });

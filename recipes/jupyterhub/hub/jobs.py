@@ -1,5 +1,7 @@
 """Submits, finds and cancels the Slurm jobs of notebooks."""
 
+import asyncio
+import contextlib
 import pwd
 import re
 from dataclasses import dataclass
@@ -12,6 +14,10 @@ SCRIPT = "/usr/local/lib/jupyterhub/job.sh"
 ACTIVE = {"PENDING", "CONFIGURING", "RUNNING", "SUSPENDED", "STOPPED", "RESIZING", "SIGNALING"}
 # Reasons for waiting that only an administrator can remove.
 HOPELESS = re.compile(r"Partition(Config|NodeLimit|TimeLimit)|PerJob|BadConstraints|Invalid|held", re.IGNORECASE)
+CANCEL_PAUSE_S = 20
+CANCEL_ATTEMPTS = 4320
+# The event loop does not keep its tasks alive.
+CANCELLATIONS: set[asyncio.Task[None]] = set()
 
 
 @dataclass(frozen=True)
@@ -75,6 +81,20 @@ def uid_of(user: str) -> int:
 async def cancel(user: str, job_id: str) -> None:
     """Slurm may have given the id to another job since, as after the loss of its state."""
     await run("scancel", f"--name={NAME}", f"--user={user}", job_id)
+
+
+def cancel_later(user: str, job_id: str) -> None:
+    """Keeps trying for a day, since the job would hold its processors and GPUs until its time is over."""
+
+    async def repeat() -> None:
+        for _ in range(CANCEL_ATTEMPTS):
+            await asyncio.sleep(CANCEL_PAUSE_S)
+            with contextlib.suppress(CommandError):
+                return await cancel(user, job_id)
+
+    task = asyncio.ensure_future(repeat())
+    CANCELLATIONS.add(task)
+    task.add_done_callback(CANCELLATIONS.discard)
 
 
 async def address_of(node: str) -> str:

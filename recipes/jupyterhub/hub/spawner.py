@@ -152,7 +152,8 @@ class SlurmSpawner(Spawner):  # type: ignore[misc]
         try:
             await jobs.cancel(self.user.name, self.job_id)
         except CommandError as error:
-            self.log.error("Cannot cancel job %s, which may run until its time is over: %s", self.job_id, error)
+            self.log.warning("Cannot cancel job %s yet: %s", self.job_id, error)
+            jobs.cancel_later(self.user.name, self.job_id)
 
 
 async def is_listening(address: str, port: int) -> bool:
