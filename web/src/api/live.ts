@@ -2,7 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Problem, request, withQuery } from "./client";
-import type { Api } from "./types";
+import type { Api, Node } from "./types";
 
 const RETRY_MS = 3000;
 const DRAW_PAUSE_MS = 150;
@@ -134,6 +134,8 @@ export const useOverview = (cluster: string) =>
     let last: Api["Overview"] | undefined;
     while (!signal.aborted) {
       last = await request<Api["Overview"]>(withQuery(`clusters/${cluster}/overview`, { after: last?.at }), { signal });
-      yield last;
+      const { status, hosts } = last;
+      const nodes: Node[] = status.nodes.map((node) => ({ ...node, host: hosts?.[node.name] }));
+      yield { ...last, status: { ...status, nodes } };
     }
   });

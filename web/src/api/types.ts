@@ -9,6 +9,7 @@ export type Api = api["schemas"];
 export type Printed = output["schemas"];
 
 export type Cluster = Api["Clusters"]["clusters"][number];
-export type Node = Api["Status"]["nodes"][number];
+/** `useOverview` adds the existing host. */
+export type Node = Api["Status"]["nodes"][number] & { host?: string };
 export type Condition = Api["Condition"] | Printed["Condition"];
 export type Task = Api["TaskView"];

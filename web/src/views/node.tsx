@@ -240,7 +240,7 @@ function Phases({ node, recorded }: { node: Node; recorded: Api["NodeDetails"]["
 function Peers({ cluster, node: { peers } }: Props) {
   const of = (count: number) => count > 0 && `${count} of ${plural(peers!.asked, "peer")}`;
   return (
-    <Card title="What its peers report" words={["members", "-c", cluster]}>
+    <Card title="What its peers report" words={["gossip", "members", "-c", cluster]}>
       {peers ? (
         <Facts
           facts={{

@@ -42,7 +42,6 @@ impl Document for muster_api::EventBody {}
 impl Document for muster_api::InfoReply {}
 impl Document for muster_api::LogLine {}
 impl Document for muster_api::MonitorEvent {}
-impl Document for muster_api::StatusDocument {}
 impl Document for muster_engine::DriftReport {}
 impl Document for muster_task::LogEvent {}
 impl Document for crate::outcome::RunResult<'_> {}

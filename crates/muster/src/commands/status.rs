@@ -1,7 +1,9 @@
 //! `muster status`: shows the state of every node, and the health of the other resources.
 
+use std::collections::BTreeMap;
+
 use muster_api::{HealthState, NodeStatus, Permission, StatusDocument};
-use muster_app::document::DocumentType;
+use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
@@ -13,7 +15,9 @@ use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
 use muster_operations::inspect::status::{ClusterStatus, status};
 use muster_operations::upgrade;
-use muster_types::{KeptItem, Phase, ResourceKind, fold, fold_names};
+use muster_types::{KeptItem, NodeName, Phase, ResourceKind, fold, fold_names};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -29,19 +33,35 @@ pub(crate) struct Args {
     cluster: Option<String>,
 }
 
+/// The state of a cluster's nodes and other resources.
+#[derive(Debug, Serialize, JsonSchema)]
+struct StatusWithHosts {
+    #[serde(flatten)]
+    document: StatusDocument,
+    /// The existing host of each node that has one, as the cluster file or its inventory names it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    hosts: BTreeMap<NodeName, String>,
+}
+
+documents! {
+    const DOCUMENTS:
+    "status" => StatusWithHosts,
+}
+
 const REMEDIES_SHOWN_MAX: usize = 5;
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Daily(1)),
-    documents: &[&[DocumentType::of::<StatusDocument>("status")]],
+    documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Look(Permission::Read)),
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let ClusterStatus { document, is_leaving, status } = Box::pin(status(args.cluster.as_deref(), context)).await?;
+    let ClusterStatus { document, hosts, is_leaving, status } =
+        Box::pin(status(args.cluster.as_deref(), context)).await?;
     if !context.printer.is_text() {
-        context.printer.json(&document)?;
+        context.printer.json(&StatusWithHosts { document, hosts })?;
         return Ok(status);
     }
     if is_leaving {
@@ -53,7 +73,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     if document.nodes.is_empty() {
         return Ok(status);
     }
-    show_nodes(&document.nodes, &context.printer);
+    show_nodes(&document.nodes, &hosts, &context.printer);
     show_remedies(&document, &context.printer);
     show_resources(&document, &context.printer);
     let (ends_at, idle_ms) = (document.ends_at, document.idle_ms);
@@ -76,9 +96,9 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 /// The table has the hosts if the names and addresses do not show them.
-fn show_nodes(nodes: &[NodeStatus], printer: &Printer) {
+fn show_nodes(nodes: &[NodeStatus], hosts: &BTreeMap<NodeName, String>, printer: &Printer) {
     let is_hidden = |node: &NodeStatus| {
-        node.host.as_ref().is_some_and(|host| host != node.name.as_str() && !node.addresses.contains(host))
+        hosts.get(&node.name).is_some_and(|host| host != node.name.as_str() && !node.addresses.contains(host))
     };
     let shows_hosts = nodes.iter().any(is_hidden);
     let rows = nodes.iter().map(|node| {
@@ -87,7 +107,7 @@ fn show_nodes(nodes: &[NodeStatus], printer: &Printer) {
             printer.data_tone(if node.drained { "drained" } else { node.phase.as_str() }, tone(node.phase)),
             node.addresses.join(","),
         ];
-        row.extend(shows_hosts.then(|| node.host.clone().unwrap_or_default()));
+        row.extend(shows_hosts.then(|| hosts.get(&node.name).cloned().unwrap_or_default()));
         row.push(age(node.since));
         row.push(if node.reason.is_empty() { node.waiting_for.clone() } else { node.reason.clone() });
         row

@@ -1,4 +1,4 @@
-//! Runs the recipe's programs without a cluster. Their folders are in a temporary one, and scripts stand in for Slurm and MariaDB.
+//! Runs the recipe's programs without a cluster. Their folders are in a temporary one, and scripts stand in for Slurm and `mariadb`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

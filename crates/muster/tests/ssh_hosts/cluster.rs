@@ -94,7 +94,7 @@ fn commands_take_the_names_of_hosts_and_groups() {
     assert_eq!(hidden.stdout, "a3\n");
     assert_says(&hidden, &["warning: `web-1` means the node of that name", "for that host, write `web-3`"]);
     assert_says(&lab.muster("status").success(), &["HOST", "core.example.org"]);
-    assert_eq!(lab.muster("status --json").success().json()["nodes"][0]["host"], "a3");
+    assert_eq!(lab.muster("status --json").success().json()["hosts"]["web-1"], "a3");
     lab.sandbox.write("terminal.py", include_str!("terminal.py"));
     let program = lab.sandbox.program().to_str().unwrap();
     let in_terminal = lab.run(&["python3", "terminal.py", "", program, "exec", "web", "--", "hostname"]).success();
@@ -246,7 +246,7 @@ fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
     lab.muster("up --yes --limit a1").success();
     assert_eq!(lab.muster("exec a2 -- hostname").success().stdout, "a2\n");
     assert_says(&lab.muster("exec a3 -- hostname").exits(64), &["there is no a3"]);
-    assert_eq!(lab.muster("status --json").json()["nodes"][1]["host"], "a2");
+    assert_eq!(lab.muster("status --json").json()["hosts"]["web-2"], "a2");
 
     lab.describe("hosts: [a1]");
     lab.muster("up --yes --limit a1").success();

@@ -49,9 +49,6 @@ pub struct NodeStatus {
     pub group: GroupName,
     pub phase: Phase,
     pub addresses: Vec<String>,
-    /// The existing host that it is on, as the cluster file or its inventory names it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub host: Option<String>,
     /// The provider's id of the machine; empty if it does not exist yet.
     pub id: String,
     /// When its current phase began.

@@ -39,6 +39,9 @@ pub(super) enum Purpose {
 pub(super) struct Sample {
     pub(super) at: Timestamp,
     pub(super) status: StatusDocument,
+    /// The existing host of each node that has one, as the cluster file or its inventory names it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    hosts: BTreeMap<NodeName, String>,
     pub(super) load: BTreeMap<NodeName, Load>,
     #[serde(skip)]
     pub(super) readings: BTreeMap<NodeName, Reading>,
@@ -80,6 +83,7 @@ pub(super) async fn take(
     Ok(Sample {
         at: Timestamp::now(),
         status,
+        hosts: opened.host_names().await?,
         load,
         readings,
         finished: Instant::now(),

@@ -121,7 +121,6 @@ mod tests {
             reason: "killed".to_owned(),
             agent: None,
             health: None,
-            host: None,
             peers: None,
             drained: false,
             worker: None,

@@ -1,15 +1,19 @@
 //! Observes a cluster, and judges whether it is in order.
 
+use std::collections::BTreeMap;
+
 use muster_api::{Condition, StatusDocument};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::own_key;
 use muster_cluster::health::{self, Checks};
-use muster_types::Phase;
+use muster_types::{NodeName, Phase};
 
 pub struct ClusterStatus {
     pub document: StatusDocument,
+    /// The existing host of each node that has one.
+    pub hosts: BTreeMap<NodeName, String>,
     /// Whether its removal has begun.
     pub is_leaving: bool,
     pub status: ExitStatus,
@@ -32,5 +36,5 @@ pub async fn status(cluster: Option<&str>, context: &Context) -> Result<ClusterS
         _ if ready > 0 => ExitStatus::PARTLY,
         _ => ExitStatus::FAILED,
     };
-    Ok(ClusterStatus { document, is_leaving, status })
+    Ok(ClusterStatus { document, hosts: opened.host_names().await?, is_leaving, status })
 }

@@ -16,7 +16,7 @@ use crate::desired_state::DesiredState;
 use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DISPLAY, diagnose, is_starting, remark, should_pass};
 use crate::inspect::held_data::missing_data;
-use crate::inspect::observe::{Observation, current_hosts, node_of, observe_available};
+use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
 use crate::planning::recorded_nodes;
@@ -100,10 +100,6 @@ impl Engine {
         nodes.extend(observation.machines.values().filter(|machine| !known(machine)).map(unrecorded));
         let new = reported.iter().filter(|(node, reported)| reported.is_new && !observation.is_known(node));
         nodes.extend(new.map(|(node, reported)| planned(node, reported)));
-        let hosts = current_hosts(observation.cluster.as_ref(), &self.config.providers);
-        for node in &mut nodes {
-            node.host = hosts.host_of(&node.name).map(str::to_owned);
-        }
         nodes.sort_by(|a, b| {
             (&a.group, a.name.index(), &a.name, &a.id).cmp(&(&b.group, b.name.index(), &b.name, &b.id))
         });
@@ -285,7 +281,6 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         reason: view.reason,
         agent: reply.map(|reply| reply.version.clone()),
         health: reply.and_then(|reply| reply.health.clone()),
-        host: None,
         peers: None,
         drained: view.phase == Phase::Draining && record.drained == Some(Drained::Asked) && record.is_drain_complete,
         worker: reply.and_then(muster_api::WorkerState::of),
@@ -392,7 +387,6 @@ fn planned(name: &NodeName, reported: &LastRun) -> NodeStatus {
         reason: reason.to_owned(),
         agent: None,
         health: None,
-        host: None,
         peers: None,
         drained: false,
         worker: None,
@@ -412,7 +406,6 @@ fn unrecorded(machine: &Machine) -> NodeStatus {
         reason: "this machine is not recorded; the next `muster up` adopts or removes it".to_owned(),
         agent: None,
         health: None,
-        host: None,
         peers: None,
         drained: false,
         worker: None,
