@@ -3,7 +3,11 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use muster_store::CLUSTERS;
 use sha2::{Digest as _, Sha256};
+
+/// In the folder of a cluster.
+pub(super) const TEMPLATE_OUTPUTS: &str = "commands.json";
 
 /// The only lasting state outside the store, because users or other programs write it; and the log of finished transfers.
 /// Backups contain these files. A `*` ends the part of a name that must match.
@@ -122,4 +126,9 @@ fn walk(state: &Path, path: PathBuf, pattern: &[&str], found: &mut Vec<PathBuf>)
         }
     }
     Ok(())
+}
+
+/// Whether this is the name of such a document, or the path of such a file in the state folder.
+pub(super) fn is_template_output(path: &str) -> bool {
+    matches!(path.split('/').collect::<Vec<_>>()[..], [CLUSTERS, _, TEMPLATE_OUTPUTS])
 }

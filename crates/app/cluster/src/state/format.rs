@@ -10,7 +10,8 @@ use muster_stdx::create_private_dir;
 use muster_store::StoreError;
 use muster_store_sql::{DOCUMENTS, DOCUMENTS_FILE, RECORDS, held_leases};
 
-use super::{backend, backup, migration};
+use super::backup::file::write_state;
+use super::{backend, migration};
 
 /// The folder in the state folder that keeps a backup from before the conversion.
 pub(crate) const COPY: &str = "before-format-4";
@@ -58,7 +59,7 @@ fn save_backup(paths: &Paths) -> Result<(), Failure> {
     create_private_dir(&folder)?;
     let key = backend::Configured::read()?.map(|configured| Key::read(&configured.key_file));
     let key = key.transpose().map_err(StoreError::from)?;
-    backup::write_state(&backup_file(paths), key.as_ref(), &|_| true, paths, &migration::documents(paths))?;
+    write_state(&backup_file(paths), key.as_ref(), &|_| true, paths, &migration::documents(paths))?;
     Ok(fs_err::File::open(&paths.state)?.sync_all()?)
 }
 

@@ -6,12 +6,11 @@ use std::path::PathBuf;
 
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
-use muster_store::{CLUSTERS, Documents};
+use muster_store::Documents;
 use muster_types::ClusterName;
 
+use super::files::TEMPLATE_OUTPUTS;
 use crate::context::Context;
-
-const NAME: &str = "commands.json";
 
 #[derive(Debug, Clone)]
 pub enum TemplateOutputs {
@@ -29,7 +28,7 @@ impl TemplateOutputs {
     }
 
     pub(super) fn in_folder(cluster: &ClusterName, paths: &Paths) -> Self {
-        Self::File(paths.cluster(cluster).join(NAME))
+        Self::File(paths.cluster(cluster).join(TEMPLATE_OUTPUTS))
     }
 
     pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
@@ -38,7 +37,7 @@ impl TemplateOutputs {
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
                 content => content.map(Some),
             },
-            Self::Shared(documents) => Ok(documents.get(NAME)?.map(|found| found.content)),
+            Self::Shared(documents) => Ok(documents.get(TEMPLATE_OUTPUTS)?.map(|found| found.content)),
         }
     }
 
@@ -48,7 +47,7 @@ impl TemplateOutputs {
                 muster_stdx::create_private_dir(path.parent().unwrap_or(path))?;
                 muster_stdx::write_atomic(path, content, 0o600)
             }
-            Self::Shared(documents) => Ok(documents.put(NAME, content)?),
+            Self::Shared(documents) => Ok(documents.put(TEMPLATE_OUTPUTS, content)?),
         }
     }
 
@@ -56,7 +55,7 @@ impl TemplateOutputs {
     pub(super) fn copy_from(&self, source: &Self) -> io::Result<()> {
         match (source.read()?, self) {
             (Some(content), _) => self.write(&content),
-            (None, Self::Shared(documents)) => Ok(documents.remove(NAME)?),
+            (None, Self::Shared(documents)) => Ok(documents.remove(TEMPLATE_OUTPUTS)?),
             (None, Self::File(path)) if path.exists() => fs_err::remove_file(path),
             (None, Self::File(_)) => Ok(()),
         }
@@ -67,12 +66,7 @@ impl std::fmt::Display for TemplateOutputs {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::File(path) => write!(f, "{}", path.display()),
-            Self::Shared(documents) => f.write_str(&documents.full_name(NAME)),
+            Self::Shared(documents) => f.write_str(&documents.full_name(TEMPLATE_OUTPUTS)),
         }
     }
-}
-
-/// Whether this is the name of such a document, or the path of such a file in the state folder.
-pub(super) fn is_named(path: &str) -> bool {
-    matches!(path.split('/').collect::<Vec<_>>()[..], [CLUSTERS, _, NAME])
 }

@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::backup::{file_has_tasks, queue_file};
 use super::holder::holder;
 use super::outdated::{self, Outdated};
-use super::{files, home, template_outputs};
+use super::{files, home};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -187,7 +187,7 @@ impl Backup {
         let (mut writes, is_shared) = (Vec::new(), context.shared()?.is_some());
         for KeptFile { path, content } in self.entries.iter().filter(|entry| is_chosen(&entry.path)) {
             let file = context.paths.state.join(path);
-            if !files::is_external(Path::new(path)) || (is_shared && template_outputs::is_named(path)) {
+            if !files::is_external(Path::new(path)) || (is_shared && files::is_template_output(path)) {
                 let name = files::document_name(path, content).filter(|name| !existing.contains(name));
                 writes.extend(name.map(|name| Write::put(name, content.clone())));
             } else if !file.exists() {

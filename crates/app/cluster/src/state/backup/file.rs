@@ -1,8 +1,7 @@
-//! Writes a backup: the records, every document, and the task queue. Its format is the same for both kinds of store.
+//! Writes the file of a backup: the records, every document, and the task queue. Its format is the same for both kinds of store.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
@@ -11,13 +10,10 @@ use muster_sql::{Connection, Key, Schema, Server};
 use muster_store::{Documents, Durability, StoreError};
 use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
 
-use super::{backend, files, template_outputs};
-use crate::context::Context;
+use crate::state::{backend, files};
 
 /// Begins the names of temporary folders in the state folder.
 pub const TEMPORARY: &str = ".backup-";
-/// No backup takes this long.
-const ABANDONED_AFTER: Duration = Duration::from_hours(6);
 
 /// What a backup contains.
 pub struct Written {
@@ -25,36 +21,16 @@ pub struct Written {
     pub has_queue: bool,
 }
 
-/// Other commands may run meanwhile. The file appears only when it is complete. Blocks.
-pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Written, Failure> {
-    write_part(file, key, &|_| true, context)
-}
-
-/// The same with only those documents and files whose names `is_wanted` accepts.
-pub(crate) fn write_part(
-    file: &Path,
-    key: Option<&Key>,
-    is_wanted: &dyn Fn(&str) -> bool,
-    context: &Context,
-) -> Result<Written, Failure> {
-    // Creates or converts the state.
-    context.store()?;
-    if let Some(server) = context.shared()? {
-        super::rollback::warn_of_replica(&server, context)?;
-    }
-    write_state(file, key, is_wanted, &context.paths, &context.documents)
-}
-
 /// The backup has the format that the state has, so the release that can use the state can also restore it.
-pub(super) fn write_state(
+pub(in crate::state) fn write_state(
     file: &Path,
     key: Option<&Key>,
     is_wanted: &dyn Fn(&str) -> bool,
     paths: &Paths,
     documents: &Documents,
 ) -> Result<Written, Failure> {
-    let folder = crate::file::read::folder(file);
-    let beside = tempfile::Builder::new().prefix(".muster-").tempdir_in(&folder)?;
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let beside = tempfile::Builder::new().prefix(".muster-").tempdir_in(folder)?;
     // What is to be encrypted never reaches the disk of the backup.
     let private = key.map(|_| tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&paths.state)).transpose()?;
     let work = private.as_ref().unwrap_or(&beside).path();
@@ -80,23 +56,8 @@ pub(super) fn write_state(
     }
     fs_err::File::open(&copy)?.sync_all()?;
     fs_err::rename(&copy, file)?;
-    fs_err::File::open(&folder)?.sync_all()?;
+    fs_err::File::open(folder)?.sync_all()?;
     Ok(Written { clusters, has_queue })
-}
-
-/// Fails unless the file can encrypt backups.
-pub fn check_key(file: &Path) -> Result<(), StoreError> {
-    Ok(Key::read(file).map(drop)?)
-}
-
-/// Removes what killed backups have left in the state folder.
-pub fn remove_unfinished(context: &Context) {
-    for entry in fs_err::read_dir(&context.paths.state).into_iter().flatten().flatten() {
-        let age = entry.metadata().and_then(|found| found.modified()).ok().and_then(|at| at.elapsed().ok());
-        if entry.file_name().to_string_lossy().starts_with(TEMPORARY) && age.is_some_and(|age| age > ABANDONED_AFTER) {
-            fs_err::remove_dir_all(entry.path()).ok();
-        }
-    }
 }
 
 pub(crate) fn queue_file(paths: &Paths) -> PathBuf {
@@ -128,10 +89,10 @@ fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreErr
 fn entries(is_shared: bool, paths: &Paths, documents: &Documents) -> io::Result<Vec<KeptFile>> {
     // After a move, the outputs exist both as a document and as a file.
     let documents = documents.list()?.into_iter();
-    let documents = documents.filter(|found| is_shared || !template_outputs::is_named(&found.name));
+    let documents = documents.filter(|found| is_shared || !files::is_template_output(&found.name));
     let mut entries: Vec<_> = documents.map(|found| KeptFile { path: found.name, content: found.content }).collect();
     for path in files::external(&paths.state)? {
-        if is_shared && template_outputs::is_named(&path.to_string_lossy()) {
+        if is_shared && files::is_template_output(&path.to_string_lossy()) {
             continue;
         }
         match fs_err::read(paths.state.join(&path)) {
