@@ -1,5 +1,6 @@
 //! Passes an input to one of our parsers and checks its properties.
 
+#[expect(clippy::unwrap_used, reason = "a panic tells the fuzzer that the input has failed")]
 mod archives;
 
 // The code for Occopus' scalars is private to its crate, so its files are compiled into this one, with their tests by `proptest`.

@@ -135,7 +135,7 @@ mod tests {
         let facts = facts.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let Allocation { primary, ids } = with_machines(request, &facts).unwrap();
         let primary = primary.iter().map(|(user, group)| format!("{user}:{group}"));
-        Vec::from_iter(primary.chain(ids.iter().map(|(group, id)| format!("{group}={id}")))).join(" ")
+        primary.chain(ids.iter().map(|(group, id)| format!("{group}={id}"))).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         let users = (0..40).map(|n| user(&format!("u{n}"), 2000 + n, None, &[&format!("g{}", n % 7)])).collect();
         let mut request = Request { users, taken: (2000..2040).step_by(3).collect(), ..Request::default() };
         let first = with_machines(&request, &BTreeMap::new()).unwrap();
-        assert_eq!(BTreeSet::from_iter(first.ids.values()).len(), 47);
+        assert_eq!(first.ids.values().collect::<BTreeSet<_>>().len(), 47);
         assert!(first.ids.values().all(|id| !request.taken.contains(id)));
 
         request.taken.extend(first.ids.values());
