@@ -257,3 +257,28 @@ fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
     assert_says(&lab.muster("exec a* -- hostname").success(), &["it does not mean the hosts a[1-2]"]);
     lab.muster("down --yes").success();
 }
+
+#[test]
+fn services_take_the_names_of_hosts() {
+    let lab = Lab::new(5);
+    lab.describe("hosts: [a3, a1, a2, a4, a5]");
+    lab.muster("up --yes").success();
+    let runs = |host| !lab.hosts.run(host, "pgrep -fx 'sleep 987653'; true").is_empty();
+
+    lab.muster("service add clock --nodes a[1-2] -- sleep 987653").success();
+    assert!(!runs("a3"));
+    for host in ["a1", "a2"] {
+        lab.muster(&format!("service move clock {host}")).success();
+        assert!(runs(host), "{host}");
+    }
+
+    for host in ["a1", "a3"] {
+        lab.take_offline(host);
+    }
+    lab.muster("service recover a1,a3").success();
+    let voters = lab.muster("service status --json").any_json()["voters"].to_string();
+    assert!(voters.contains("web-5") && !voters.contains("web-1"), "{voters}");
+    for host in ["a1", "a3"] {
+        lab.bring_online(host);
+    }
+}

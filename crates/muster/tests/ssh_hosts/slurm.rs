@@ -4,6 +4,7 @@ mod campus;
 mod cleaning;
 mod edits;
 mod mail;
+mod packages;
 mod safety;
 mod site;
 mod takeover;

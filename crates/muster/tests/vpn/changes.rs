@@ -23,7 +23,7 @@ fn tunnels_follow_the_section_and_removed_people_stay_removed() {
     };
     apply("hub: one");
     apply("hub: one, port: 7390");
-    assert_says(&lab.muster("vpn peer add alice").success(), "Endpoint = 203.0.113.11:7390");
+    assert_says(&lab.muster("vpn peer add alice --hub hub1").success(), "Endpoint = 203.0.113.11:7390");
     lab.sites.run("hub2", "echo 203.0.113.11 one.test >>/etc/hosts");
     apply("hub: one, port: 7390, endpoint: one.test");
     assert_says(&lab.muster("vpn peer add bob").success(), "Endpoint = one.test:7390");

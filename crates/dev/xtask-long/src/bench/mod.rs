@@ -163,9 +163,15 @@ fn occasion() -> Result<String> {
     let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:")).context("/proc/meminfo has a total")?;
     let kib: u64 = total.trim().trim_end_matches(" kB").parse().context("/proc/meminfo counts in kB")?;
     let processors = std::thread::available_parallelism()?;
+    let description = fs_err::read_to_string("/proc/cpuinfo")?;
+    let model = description.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
+    let model = model.map_or(std::env::consts::ARCH, |(_, name)| name);
+    // They make hashing several times as fast.
+    let has_sha = description.split_whitespace().any(|flag| matches!(flag, "sha_ni" | "sha2"));
+    let sha = if has_sha { "with" } else { "without" };
     let cgroups = if measure::is_cgroup_v2() { "v2" } else { "v1" };
     Ok(format!(
-        "{}, commit {}; {processors} processors, {} MiB of memory, {}, cgroup {cgroups}.",
+        "{}, commit {}; {processors} processors ({model}, {sha} SHA instructions), {} MiB of memory, {}, cgroup {cgroups}.",
         stamp::today(),
         stamp::commit()?,
         kib >> 10,

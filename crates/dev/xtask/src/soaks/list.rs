@@ -268,7 +268,17 @@ pub const SOAKS: &[Soak] = &[
                mail for a dead host, one leaves, and the other recovers the controller after a reinstallation. Also kills moves in \
                both directions, and reboots, updates and removes the controller's host. Follows the eight guides of a lab.",
         sources: &[PROGRAM, HOSTS, RECIPES, &["docs/guides/small-team.md", "docs/guides/lab"]],
-        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["team::"]).at_once(3)),
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["team::", "--skip", "::year::"]).at_once(3)),
+    },
+    Soak {
+        name: "year",
+        what: "A lab with Slurm and a web page begins with version 0.4 on used hosts, upgrades, and gets a controller and \
+               backups. Then come a good and a bad edit, a new host, a second administrator, a person who leaves, package \
+               updates, a power cut, a full disk, a host that is away, and the loss of the head: once in this order, and \
+               once in a random one. Jobs and requests run throughout. Each fault must be notified, and may cost only \
+               the jobs that were unfinished then. Only the power cut may cost requests.",
+        sources: &[PROGRAM, HOSTS, RECIPES, CONTROLLER],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["::year::"]).with_released("4548ccf4")),
     },
     Soak {
         name: "stock-linux",
@@ -680,11 +690,13 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "fuzz",
         what: "Fuzzes each of our parsers with libFuzzer, guided by code coverage: YAML trees, node sets, templates, \
-               cloud-config, messages of Serf, scalars of Occopus, sizes, durations, DHCP, TFTP. None may panic, \
+               cloud-config, messages of Serf, scalars of Occopus, sizes, durations, DHCP, TFTP, and rules for lines. \
+               The script that unpacks downloads gets generated tar and zip files, some of them damaged. None may panic, \
                violate a property that the tests check, take 5 seconds, or need 512 MiB. Each must pass a fixed \
                number of inputs.",
         sources: &[&[
             "crates/dev/fuzz",
+            "crates/services/agent/src/apply/steps/kinds/software/unpack.sh",
             "crates/core/cloudinit",
             "crates/core/gossip",
             "crates/core/occopus",

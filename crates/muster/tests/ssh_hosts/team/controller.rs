@@ -8,3 +8,4 @@ mod own_host;
 mod recovery;
 mod site;
 mod work;
+mod year;
