@@ -4,6 +4,7 @@
 
 mod contract;
 mod edits;
+mod installers;
 mod plans;
 mod rack;
 mod scripted;

@@ -391,11 +391,18 @@ pub const SOAKS: &[Soak] = &[
                without any `up`. A machine with Secure Boot is installed while `up` is killed at each stage; a new \
                cluster must refuse its disk, and a second disk with data must stay identical. A diskless machine with \
                a TPM boots by proxyDHCP, takes a new image, and goes back. A machine without BMC, TPM and UEFI is \
-               discovered, woken by LAN, and enrolled again after a reset. Debian's installer runs the \
-               `early_command` of a rendered preseed file, and `ksvalidator` checks a kickstart file.",
+               discovered, woken by LAN, and enrolled again after a reset.",
         sources: &[PROGRAM, METAL, &["recipes/slurm"]],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::"]).with_vms()),
+    },
+    Soak {
+        name: "installer",
+        what: "Debian's installer runs to its end on a blank QEMU machine, with the example of a preseed file and a \
+               mirror in the rack. The new system must become a ready node, and return from a reboot. A second disk with \
+               data must stay identical. `ksvalidator` checks the example of a kickstart file. Takes up to two hours.",
+        sources: &[PROGRAM, METAL, &["examples/metal"]],
         work: Work::Tests(
-            Tests::new("--workspace --test metal", &["soaks::"])
+            Tests::new("--workspace --test metal", &["installers::"])
                 .with_packages(&["debian-installer-12-netboot-amd64"])
                 .with_vms(),
         ),
