@@ -136,6 +136,8 @@ pub(crate) enum HostStep {
     IntroduceHosts,
     /// It updates the controller first.
     Upgrade,
+    /// It refuses an older controller, which knows nothing about this program's release.
+    PreviewUpgrade,
     /// It waits for the controller if the command reboots its host.
     AwaitRestart,
     /// It does all the work, as root on the controller's host.

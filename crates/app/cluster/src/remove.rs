@@ -13,6 +13,7 @@ use muster_types::ClusterName;
 use crate::context::Context;
 use crate::hosts_file;
 use crate::open::{Opened, holder};
+use crate::state::backup::file::queue_file;
 use crate::state::{format, migration};
 
 pub(crate) const BACKUPS_REMEDY: &str =
@@ -84,8 +85,9 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     context.documents_of(name).clear()?;
     remove_folder(&context.paths.cluster(name))?;
     let former_state = context.paths.state.join(format::COPY);
-    if former_state.exists() && context.documents().at("clusters").is_empty()? {
+    if former_state.exists() && is_unused(context)? {
         remove_folder(&former_state)?;
+        context.reporter.notice(&format!("{} was deleted, since nothing is left in the state", former_state.display()));
     }
     if let Err(error) = hosts_file::forget(name) {
         let hint = format!("remove its lines from {}: `sudo muster node addresses --forget {name}`", hosts_file::FILE);
@@ -95,6 +97,14 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     fs_err::remove_dir(context.paths.state.join("clusters")).ok();
     fs_err::remove_dir(&context.paths.runtime).ok();
     Ok(())
+}
+
+/// Whether the state has no cluster, CA, operator or task.
+fn is_unused(context: &Context) -> Result<bool, Failure> {
+    Ok(context.documents().at("clusters").is_empty()?
+        && context.documents().at("controller").is_empty()?
+        && crate::ca::authorities(context).names()?.is_empty()
+        && !queue_file(&context.paths).exists())
 }
 
 /// Removes a folder with everything in it. A process that has just opened the cluster may write into it meanwhile, so this is

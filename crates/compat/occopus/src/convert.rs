@@ -77,7 +77,7 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     let mut original = compiled(&source, definitions, args.provider.as_deref(), context)?;
     let (imported, found) = original.import(args.provider.as_deref(), !show);
     let warnings: Vec<_> = original.warnings.iter().cloned().chain(found.iter().cloned()).collect();
-    let Some(imported) = imported else {
+    let Some(mut imported) = imported else {
         return Err(Failure::Rejected { sources: original.sources, diagnostics: found });
     };
     if context.printer.is_text() && !warnings.is_empty() {
@@ -85,7 +85,11 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     }
     // The edition only changes how later edits are applied, so the comparison does without it.
     let nodes = compare(&original, &imported, context)?;
-    let imported = Imported { cluster: NewFile::new(&imported.cluster).text().to_owned(), ..imported };
+    // A cluster that already runs from the Occopus files is taken over without any change.
+    let exists = context.has_state() && !context.documents_of(&original.spec.name.value).is_empty()?;
+    if !exists {
+        imported.cluster = NewFile::new(&imported.cluster).text().to_owned();
+    }
     if show && context.printer.is_text() {
         context.printer.data(&imported.cluster);
         return Ok(ExitStatus::DONE);
@@ -110,6 +114,11 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
         "{}: {nodes} {noun}, with the same order, configuration and checks as the original",
         original.spec.name.value
     ));
+    if exists {
+        context
+            .printer
+            .hint("the cluster exists, so the file has no edition; add `edition: 2027` after the first `up`");
+    }
     context.printer.hint(&format!("`muster plan {}` shows what `muster up` would do", args.output.display()));
     Ok(ExitStatus::DONE)
 }

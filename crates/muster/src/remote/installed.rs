@@ -70,7 +70,7 @@ pub(super) async fn prepare(
                 let hint = "run `muster context add NAME --server ssh://THIS_HOST` here, and repeat the command";
                 maintenance::require_current(client, hint).await
             }
-            (HostStep::Backup | HostStep::AwaitRestart | HostStep::None, _) => Ok(()),
+            (HostStep::Backup | HostStep::AwaitRestart | HostStep::PreviewUpgrade | HostStep::None, _) => Ok(()),
         }
     };
     let (keys, ()) = tokio::try_join!(Box::pin(keys), Box::pin(step))?;

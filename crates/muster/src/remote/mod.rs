@@ -114,6 +114,10 @@ pub(crate) async fn run(
         Some(_) => Upload::default(),
         None => upload::collect(&words, &execution.reading, execution.secrets, context)?,
     };
+    if execution.host_step == HostStep::PreviewUpgrade {
+        let hint = "upgrade the controller first, or read docs/reference/upgrade-notes.md";
+        Box::pin(maintenance::require_current(client, hint)).await?;
+    }
     if let Some(access) = installation {
         Box::pin(installed::prepare(access, client, execution, &mut upload, context)).await?;
     } else if execution.host_step == HostStep::Upgrade {

@@ -102,7 +102,66 @@ fn only_changes_convert_files_and_they_wait_for_an_old_controller() {
     assert_eq!(lab.file(BACKUP).pragma_query_value(None, "user_version", |row| row.get(0)), Ok(3));
     lab.run(&format!("state verify {}", lab.sandbox.state().join(BACKUP).display())).success();
     lab.run("down --yes").success();
+    assert!(lab.sandbox.state().join(BACKUP).exists(), "the state still has a CA and an operator");
+}
+
+#[test]
+fn the_backup_leaves_with_the_last_thing_in_the_state() {
+    let lab = Lab::new(None);
+    lab.undo_conversion();
+    let down = lab.run("down --yes").success();
+    assert!(down.to_string().contains("before-format-4 was deleted"), "{down}");
     assert!(!lab.sandbox.state().join("before-format-4").exists());
+}
+
+#[test]
+fn a_state_with_only_a_ca_gets_a_backup_too() {
+    let lab = Lab { sandbox: Sandbox::new(program!()), postgres: None };
+    lab.run("ca create one").success();
+    assert!(!lab.sandbox.state().join("muster.db").exists());
+    lab.file("documents.db").execute_batch("PRAGMA user_version = 1").unwrap();
+    assert!(lab.run("upgrade --dry-run").success().stdout.contains(BACKUP));
+    assert_eq!(lab.is_of_0_3(), [true; 2]);
+
+    assert!(lab.run("ca create two").success().stderr.contains(BACKUP));
+    let backup = lab.sandbox.state().join(BACKUP);
+    assert_eq!(lab.file(BACKUP).pragma_query_value(None, "user_version", |row| row.get(0)), Ok(3));
+    let kept = muster_store_sql::kept_files(&backup).unwrap();
+    let has = |name| kept.iter().any(|file| file.path.contains(name));
+    assert!(has("/one") && !has("/two"));
+}
+
+#[test]
+fn a_damaged_queue_is_named() {
+    let lab = Lab::new(None);
+    lab.undo_conversion();
+    let queue = lab.sandbox.state().join("tasks/tasks.db");
+    fs_err::create_dir_all(queue.parent().unwrap()).unwrap();
+    fs_err::write(&queue, "no database".repeat(100)).unwrap();
+    let refused = lab.run("scale web=2 --yes");
+    assert!(refused.stderr.contains("tasks/tasks.db"), "{refused}");
+    fs_err::remove_file(queue).unwrap();
+    lab.run("scale web=2 --yes").success();
+}
+
+#[test]
+fn the_notes_of_an_upgrade_are_listed_until_its_first_up() {
+    let lab = Lab::new(None);
+    let has_notes = |line| lab.run(line).success().to_string().contains("Read the first `muster plan --diff`");
+    lab.run("stop --yes").success();
+    assert!(!has_notes("upgrade --dry-run"));
+    lab.run("start").success();
+
+    let documents = lab.sandbox.documents().at("clusters/lab");
+    let name = "versions/index";
+    let mut index: serde_json::Value = documents.json(name).unwrap().unwrap();
+    index.as_object_mut().unwrap().remove("applied_by").unwrap();
+    index["versions"][0]["program"] = "0.4.0".into();
+    documents.commit(vec![muster_store::Write::json(name, &index).unwrap()]).unwrap();
+    assert!(has_notes("upgrade --dry-run") && has_notes("upgrade"));
+
+    lab.run("up").success();
+    assert!(!has_notes("upgrade --dry-run"));
 }
 
 #[test]

@@ -99,6 +99,22 @@ fn a_released_state_is_converted_and_its_backup_has_the_queue() {
 }
 
 #[test]
+fn a_preview_converts_nothing_and_the_conversion_names_its_copy_of_both_databases() {
+    let sandbox = new_sandbox();
+    let format = |name: &str| {
+        let file = rusqlite::Connection::open(sandbox.state().join(name)).unwrap();
+        file.pragma_query_value(None, "user_version", |row| row.get::<_, u32>(0)).unwrap()
+    };
+    let released = ["muster.db", "tasks/tasks.db"].map(format);
+    says(&sandbox, "upgrade --dry-run", "Any other command converts it");
+    assert!(!sandbox.state().join("before-format-3").exists());
+
+    says(&sandbox, "ls", "before-format-3");
+    stop(serve(&sandbox));
+    assert_eq!(["before-format-3/muster.db", "before-format-3/tasks/tasks.db"].map(format), released);
+}
+
+#[test]
 fn a_backup_of_9ac127e_is_restored() {
     let sandbox = new_sandbox();
     keep_only_the_disks(&sandbox);

@@ -40,7 +40,7 @@ fn up_asks_before_it_lifts_a_restriction_of_a_mount() {
     lab.muster("up").success();
     lab.hosts.run("a1", "mount -o remount,ro,exec /srv/own");
 
-    assert_says(&lab.muster("up").exits(64), &["mount_flags:/srv/own"]);
+    assert_says(&lab.muster("up").exits(64), &["undo mount flags /srv/own"]);
     lab.hosts.run("a1", "grep '/srv/own tmpfs ro' /proc/mounts");
     lab.muster("up --yes").success();
     lab.hosts.run("a1", "grep '/srv/own tmpfs rw,noexec' /proc/mounts");
@@ -87,7 +87,7 @@ fn shared_files_and_keys_stay_until_the_last_group_gives_them_up() {
     up(WANTS, "");
     up(WANTS, WANTS);
 
-    assert_says(&up("", WANTS), &["keys:remote", "other nodes may use it"]);
+    assert_says(&up("", WANTS), &["update keys remote", "other nodes may use it"]);
     assert_eq!(shared(), "oursssh-rsa B team\nown\nremote\n");
     lab.muster("plan --detailed-exitcode").success();
 

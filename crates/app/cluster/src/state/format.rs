@@ -44,6 +44,20 @@ pub fn convert(paths: &Paths, reporter: &dyn Reporter) -> Result<(), StoreError>
     Ok(())
 }
 
+/// Version 0.3 keeps CAs and operators without records. The conversion and its backup begin with those, so they are
+/// created in the format of that version.
+pub(super) fn add_missing_records(paths: &Paths) -> Result<(), StoreError> {
+    let documents = paths.state.join(DOCUMENTS_FILE);
+    if paths.database().exists() || !documents.exists() {
+        return Ok(());
+    }
+    if Connection::open(&documents, &DOCUMENTS)?.earlier_version(&DOCUMENTS)?.is_some() {
+        let sqlite = &RECORDS.sqlite[..RECORDS.sqlite.len() - RECORDS.deferred];
+        Connection::open(&paths.database(), &Schema { sqlite, deferred: 0, ..RECORDS })?;
+    }
+    Ok(())
+}
+
 pub fn is_converted(paths: &Paths) -> Result<bool, StoreError> {
     let Some(records) = open(paths, &RECORDS)? else { return Ok(false) };
     Ok(records.earlier_version(&RECORDS)?.is_none())

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use muster_app::paths::Paths;
+use muster_queue_sql::QUEUE_FILE;
 use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic};
 use muster_store::{
     DocumentStore, Documents, Durability, Lease, LeaseHolder, Revision, Store as _, StoreError, StoredDocument, Write,
 };
 use muster_store_sql::{SqlDocuments, SqlStore};
 
+use super::backup::file::queue_file;
 use super::holder::holder;
-use super::{backend, files};
+use super::{backend, files, format};
 use crate::expiry::process as reaper;
 
 /// The folder in the state folder that keeps the old state.
@@ -28,10 +30,16 @@ pub fn documents(paths: &Paths) -> Documents {
     Documents::new(Arc::new(Converting { paths: paths.clone(), is_current: AtomicBool::new(false), store }))
 }
 
+/// Where the old state will be kept, if the state folder has yet to be converted.
+pub fn pending_copy(paths: &Paths) -> Result<Option<PathBuf>, StoreError> {
+    let has_old_files = !files::old(&paths.state).map_err(failed)?.is_empty();
+    Ok(has_old_files.then(|| paths.state.join(COPY)))
+}
+
 /// Converts the state folder if it has old files.
-pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
-    if files::old(&paths.state).map_err(failed)?.is_empty() {
-        return Ok(());
+pub fn run(paths: &Paths) -> Result<(), StoreError> {
+    if pending_copy(paths)?.is_none() {
+        return format::add_missing_records(paths);
     }
     let folder = fs_err::File::open(&paths.state).map_err(failed)?;
     let _lock = FileLock::acquire(folder, LockMode::Exclusive).map_err(failed)?;
@@ -85,6 +93,12 @@ fn copy_database(paths: &Paths) -> io::Result<()> {
     }
     create_private_dir(&unfinished)?;
     muster_store_sql::snapshot(&paths.database(), &unfinished.join("muster.db"))?;
+    if queue_file(paths).exists() {
+        // Its format changes when it is first opened.
+        muster_store_sql::snapshot(&queue_file(paths), &unfinished.join(QUEUE_FILE))?;
+        create_private_dir(&copy.join("tasks"))?;
+        fs_err::rename(unfinished.join(QUEUE_FILE), copy.join("tasks").join(QUEUE_FILE))?;
+    }
     fs_err::rename(unfinished.join("muster.db"), copy.join("muster.db"))?;
     fs_err::remove_dir(unfinished)?;
     fs_err::File::open(copy)?.sync_all()

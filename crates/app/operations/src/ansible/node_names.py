@@ -13,6 +13,7 @@ from typing import Any
 
 from ansible.inventory.data import InventoryData
 from ansible.inventory.host import Host
+from ansible.inventory.manager import InventoryManager
 from ansible.plugins.inventory import BaseInventoryPlugin
 from ansible.plugins.vars.host_group_vars import VarsModule
 from ansible.utils.display import Display
@@ -48,14 +49,33 @@ def storing_facts(original: Method, hosts: Hosts) -> Method:
     return store
 
 
+def adding_hosts(original: Method, hosts: Hosts) -> Method:
+    """For `add_host`, which changes a host that exists."""
+
+    def add_dynamic_host(self: Any, host_info: Any, *rest: Any, **named: Any) -> Any:
+        if host_info and host_info.get("host_name") in hosts:
+            host_info["host_name"] = self.get_host(host_info["host_name"]).name
+        return original(self, host_info, *rest, **named)
+
+    return add_dynamic_host
+
+
 def reading_host_vars(original: Method, hosts: Hosts) -> Method:
-    """The files of a node come first, so that those of its host win."""
+    """The files of a node give only the variables that its host does not have under its own name."""
+    nodes = {host: node for node, host in hosts.items()}
+    # Ansible asks for one folder after the other, and later ones win.
+    own_names: dict[str, set[str]] = {}
 
     def get_vars(self: Any, loader: Any, path: str, entities: Any, *rest: Any, **named: Any) -> Any:
-        entities = entities if isinstance(entities, list) else [entities]
-        wanted = {entity.name for entity in entities if isinstance(entity, Host)}
-        nodes = [Host(node) for node, host in hosts.items() if host in wanted]
-        return original(self, loader, path, nodes + entities, *rest, **named)
+        own = original(self, loader, path, entities, *rest, **named)
+        added = {}
+        for host in entities if isinstance(entities, list) else [entities]:
+            if isinstance(host, Host) and host.name in nodes:
+                taken = own_names.setdefault(host.name, set())
+                taken.update(own, host.vars)
+                of_node = original(self, loader, path, [Host(nodes[host.name])], *rest, **named)
+                added.update({name: value for name, value in of_node.items() if name not in taken})
+        return {**added, **own}
 
     return get_vars
 
@@ -71,6 +91,7 @@ def extend_ansible(path: str) -> None:
         ("`delegate_facts`", VariableManager, "set_host_facts", storing_facts),
         ("`delegate_facts`", VariableManager, "set_nonpersistent_facts", storing_facts),
         ("`delegate_facts`", VariableManager, "set_host_variable", storing_facts),
+        ("`add_host`", InventoryManager, "add_dynamic_host", adding_hosts),
         ("`host_vars`", VarsModule, "get_vars", reading_host_vars),
     ]:
         if hasattr(owner, name):

@@ -39,22 +39,28 @@ pub async fn upgrade(
     }
     let at_best =
         if silent.iter().all(|node| node.phase == Phase::Stopped) { ExitStatus::DONE } else { ExitStatus::PARTLY };
-    if nodes.is_empty() && context.reporter.wants_details() {
-        if silent.is_empty() {
-            context.reporter.notice(&format!("{}: all agents are up to date ({VERSION})", opened.name));
-        }
-        return Ok(at_best);
+    let record = opened.store.cluster(&opened.name).await?.filter(|_| context.reporter.wants_details());
+    let mut needs_up = false;
+    if let Some(record) = record {
+        let upgrade = ClusterUpgrade::of(&record, Ok(&before), context).await?;
+        context.reporter.notice(&upgrade.lines().join("\n"));
+        needs_up = upgrade.needs_up;
     }
-    let has_work = !nodes.is_empty() && context.reporter.wants_details();
-    if has_work && let Some(record) = opened.store.cluster(&opened.name).await? {
-        context.reporter.notice(&ClusterUpgrade::of(&record, Ok(&before), context).await?.lines().join("\n"));
+    let recommend_up = || {
+        if needs_up {
+            context.reporter.hint("`muster up` completes the upgrade, since built-in recipes are part of the program");
+        }
+    };
+    if nodes.is_empty() && context.reporter.wants_details() {
+        recommend_up();
+        return Ok(at_best);
     }
     let again = format!("muster upgrade {}", opened.name);
     let request = OperationRequest { kind: NodeOperation::Upgrade, nodes, again, drain, batch: Some(batch) };
     let done = operate(request, cluster, context).await?.status();
     let left = behind(&status(opened).await?);
-    if has_work && done == ExitStatus::DONE && left.is_empty() {
-        context.reporter.hint("`muster up` completes the upgrade, since built-in recipes are part of the program");
+    if done == ExitStatus::DONE && left.is_empty() {
+        recommend_up();
     }
     if done != ExitStatus::DONE || left.is_empty() {
         return Ok(if done == ExitStatus::DONE { at_best } else { done });

@@ -92,8 +92,7 @@ mod tests {
         let rows = PAGE.lines().filter(|line| line.starts_with('|')).count();
         assert_eq!(notes.len(), rows - 2 * PAGE.matches("\n## ").count());
 
-        let known =
-            "all commands worker data inventories CAs PostgreSQL controller vpn ssh metal ec2 openstack local qemu";
+        let known = "all commands worker data inventories CAs PostgreSQL controller vpn ssh metal ec2 openstack local qemu docker";
         let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../recipes");
         for subject in notes.iter().flat_map(|note| &note.subjects) {
             assert!(known.split(' ').any(|name| name == *subject) || recipes.join(subject).is_dir(), "{subject}");

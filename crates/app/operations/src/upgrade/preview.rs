@@ -7,7 +7,8 @@ use muster_app::document::{Document, VERSION as DOCUMENT_VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
-use muster_cluster::state::format;
+use muster_cluster::state::versions::History;
+use muster_cluster::state::{format, migration};
 use muster_store::ClusterRecord;
 use muster_types::{ClusterName, NodeName, fold};
 use schemars::JsonSchema;
@@ -24,6 +25,8 @@ pub struct UpgradePreview {
     pub program: &'static str,
     /// Set if the state has to be converted: where its backup is saved first.
     pub backup: Option<PathBuf>,
+    /// False for a state of version 0.2 or earlier, which cannot be read without converting it.
+    pub lists_clusters: bool,
     pub clusters: Vec<ClusterUpgrade>,
 }
 
@@ -32,6 +35,8 @@ pub struct ClusterUpgrade {
     pub name: ClusterName,
     /// The version of its oldest agent that answers.
     pub oldest_agent: Option<String>,
+    /// Whether an older program has run its last `up`.
+    pub needs_up: bool,
     /// Nodes whose agent is older than this program.
     pub behind: Vec<NodeName>,
     /// Nodes whose agent does not answer.
@@ -45,8 +50,17 @@ impl Document for UpgradePreview {}
 
 /// Without a name, it covers all clusters.
 pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<UpgradePreview, Failure> {
-    let mut preview =
-        UpgradePreview { version: DOCUMENT_VERSION, program: VERSION, backup: None, clusters: Vec::new() };
+    let mut preview = UpgradePreview {
+        version: DOCUMENT_VERSION,
+        program: VERSION,
+        backup: None,
+        lists_clusters: true,
+        clusters: Vec::new(),
+    };
+    if let Some(copy) = migration::pending_copy(&context.paths)? {
+        return Ok(UpgradePreview { backup: Some(copy), lists_clusters: false, ..preview });
+    }
+    migration::run(&context.paths)?;
     let is_named = cluster.is_some() || context.cluster.is_some();
     if !context.has_state() && !is_named {
         return Ok(preview);
@@ -78,11 +92,14 @@ impl ClusterUpgrade {
         let oldest_agent = listed.iter().filter_map(|node| node.agent.clone()).min_by_key(|agent| numbers(agent));
         let mut problems = Vec::from_iter(status.as_ref().err().cloned());
         problems.extend(file.err().map(|failure| format!("its file cannot be read: {}", failure.message())));
+        let history = History::read(record, context)?;
         // A cluster without nodes has nothing to upgrade.
-        let version = oldest_agent.as_deref().or(nodes.is_empty().then_some(VERSION));
+        let program = if nodes.is_empty() { Some(VERSION) } else { history.index.program() };
+        let version = [program, oldest_agent.as_deref().or(program)].into_iter().min_by_key(|it| it.map(numbers));
         Ok(Self {
             name: record.name.clone(),
-            notes: notes::concerning(version, subjects.as_ref()),
+            notes: notes::concerning(version.flatten(), subjects.as_ref()),
+            needs_up: program.is_none_or(|program| numbers(program) < numbers(VERSION)),
             behind: status.iter().flat_map(|status| behind(status)).collect(),
             silent: listed.iter().filter(|node| node.agent.is_none()).map(|node| node.name.clone()).collect(),
             oldest_agent,
@@ -91,12 +108,12 @@ impl ClusterUpgrade {
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        let Self { name, oldest_agent, behind, silent, problems, notes } = self;
+        let Self { name, oldest_agent, behind, silent, problems, notes, .. } = self;
         let mut lines = vec![match oldest_agent {
             Some(oldest) if !behind.is_empty() => format!("{name}: from {oldest} to {VERSION} on {}", fold(behind)),
             Some(_) if silent.is_empty() => format!("{name}: all agents are up to date ({VERSION})"),
             Some(_) => format!("{name}: the agents that answer are up to date ({VERSION})"),
-            None => format!("{name}: no agent answers, so its version is unknown"),
+            None => format!("{name}: no agent answers"),
         }];
         if oldest_agent.is_some() && !silent.is_empty() {
             lines.push(format!("  no agent answers on {}", fold(silent)));
@@ -109,6 +126,16 @@ impl ClusterUpgrade {
 
 impl UpgradePreview {
     pub fn lines(&self) -> Vec<String> {
+        if let Some(copy) = self.backup.as_ref().filter(|_| !self.lists_clusters) {
+            return vec![
+                format!(
+                    "The state is of version 0.2 or earlier. Any other command converts it, and keeps a copy in {}.",
+                    copy.display()
+                ),
+                "Afterwards, this command lists its clusters.".to_owned(),
+            ];
+        }
+
         let conversion = self.backup.iter().map(|file| {
             format!("The state will be converted. First, {} is saved, which version 0.3 can restore.", file.display())
         });
@@ -117,6 +144,8 @@ impl UpgradePreview {
             lines.extend(cluster.lines());
             if !cluster.behind.is_empty() {
                 lines.push(format!("  Run `muster upgrade {}`, and then `muster up` with its file.", cluster.name));
+            } else if cluster.needs_up {
+                lines.push("  Run `muster up` with its file.".to_owned());
             }
         }
         if lines.is_empty() {

@@ -55,7 +55,7 @@ results muster play db-2 site.yml -- -i production/hosts | diff <(grep 'got zeta
 refused '"db-1".*password for sudo is incorrect' inside bash -o pipefail -c \
     'muster play db-1 site.yml --json -- -e ansible_become_password=wrong | tr -d "\n"'
 # The names of the nodes work as they do without an inventory.
-echo '{ colour: red, number: 9 }' > host_vars/db-2.yml
+echo '{ colour: red, number: 9, role: spare }' > host_vars/db-2.yml
 cat > names.yml <<'END'
 - hosts: db-2
   gather_facts: false
@@ -63,10 +63,13 @@ cat > names.yml <<'END'
     - meta: refresh_inventory
     - { command: hostname, delegate_to: db-1, register: delegated }
     - { set_fact: { seen: "yes" }, delegate_to: db-1, delegate_facts: true }
+    - add_host: { name: db-1, groups: chosen }
     - debug:
-        msg: "got {{ colour }} {{ number }} {{ delegated.stdout }} {{ hostvars['db-1'].role }} {{ hostvars.alpha.seen }} {{ groups.all | join }}."
+        msg: >-
+          got {{ colour }} {{ number }} {{ role }} {{ delegated.stdout }} {{ hostvars['db-1'].role }} {{ hostvars.alpha.seen }}
+          {{ groups.chosen | join }} {{ groups.all | join }}.
 END
-expect 'got red 2 n-1 replica yes zetaalpha[.]' muster play db-2 names.yml
+expect 'got red 2 primary n-1 replica yes alpha zetaalpha[.]' muster play db-2 names.yml
 printf '%s\n' 'db-1 ansible_host=elsewhere' > other-hosts
 expect 'db-1 is another host of your inventory' muster play db-2 names.yml -- -i production/hosts -i other-hosts --list-hosts
 sed -i '1i localhost ansible_connection=local' production/hosts

@@ -72,6 +72,25 @@ fn an_upgrade_restarts_nothing_and_earlier_versions_return() {
 
 #[test]
 #[ignore = "soak released-agents"]
+fn the_released_program_can_return_and_repeats_nothing() {
+    after_released_up(|lab| {
+        lab.muster("upgrade --yes").success();
+        lab.up_with(&format!("{GROUP}, files: {{ /etc/motd: edited }}")).success();
+        let history = lab.ask(HISTORY);
+        lab.up_with(GROUP).success();
+
+        let folder = tempfile::tempdir().unwrap();
+        replace_program(&install_released(folder.path()), lab.sandbox.program());
+        lab.up_with(&GROUP.replace("runs]", "runs, echo further >> /srv/later]")).success();
+        assert_eq!(lab.ask(HISTORY), history);
+        assert_eq!(lab.ask("cat /srv/later"), "further");
+        lab.muster("plan --detailed-exitcode").success();
+        lab.muster("down --yes").success();
+    });
+}
+
+#[test]
+#[ignore = "soak released-agents"]
 fn what_the_released_agent_has_configured_can_be_removed() {
     after_released_up(|lab| {
         lab.muster("upgrade --yes").success();

@@ -43,7 +43,9 @@ pub(in crate::state) fn write_state(
     muster_store_sql::back_up(&records, &copy, || {
         Ok(entries(shared.is_some(), paths, documents)?.into_iter().filter(|entry| is_wanted(&entry.path)).collect())
     })?;
-    let has_queue = file_has_tasks(&queue)?;
+    let has_queue = file_has_tasks(&queue).map_err(|error| {
+        io::Error::other(format!("cannot read the task queue {}: {}", queue.display(), muster_stdx::chain(&error)))
+    })?;
     if has_queue {
         muster_store_sql::snapshot(&queue, &work.join("queue"))?;
         muster_store_sql::add_queue(&copy, &work.join("queue"))?;

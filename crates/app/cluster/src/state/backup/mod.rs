@@ -1,6 +1,6 @@
 //! Backs up the state for a command, and removes what killed backups have left.
 
-pub(super) mod file;
+pub(crate) mod file;
 
 use std::path::Path;
 use std::time::Duration;

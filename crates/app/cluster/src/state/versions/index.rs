@@ -21,6 +21,9 @@ pub struct Index {
     pub current: u64,
     /// The nodes that may be on another version than the current one.
     pub(super) nodes: BTreeMap<NodeName, NodeVersion>,
+    /// The release of Muster that has last applied a version to all nodes. An unchanged file makes no new version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) applied_by: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +72,11 @@ impl Index {
     }
 
     /// 0 if there is no version.
+    /// The release of Muster whose recipes the nodes have. `None` if it is older than 0.4, or there is no version.
+    pub fn program(&self) -> Option<&str> {
+        self.applied_by.as_deref().or_else(|| self.get(self.current)?.program.as_deref())
+    }
+
     pub fn latest_number(&self) -> u64 {
         self.latest().map_or(0, |latest| latest.number)
     }

@@ -202,6 +202,9 @@ impl VersionPlan {
             if let Some(version) = index.versions.iter_mut().find(|version| version.number == number) {
                 version.set_result(result);
             }
+            if result == VersionResult::Succeeded {
+                index.applied_by.clone_from(&target.version.program);
+            }
         })?;
         Ok(Some(AppliedVersion { number, result, current: index.current }))
     }
