@@ -7,6 +7,7 @@ use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::backups::stores_backups;
+use muster_pki::named::Authorities;
 use muster_provider::Tags;
 use muster_types::ClusterName;
 
@@ -103,7 +104,7 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
 fn is_unused(context: &Context) -> Result<bool, Failure> {
     Ok(context.documents().at("clusters").is_empty()?
         && context.documents().at("controller").is_empty()?
-        && crate::ca::authorities(context).names()?.is_empty()
+        && Authorities::new(&context.documents()).names()?.is_empty()
         && !queue_file(&context.paths).exists())
 }
 
