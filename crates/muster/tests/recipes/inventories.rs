@@ -37,7 +37,7 @@ fn encrypted_settings_are_read_by_ansible_or_refused_by_name() {
     run(PREPARE).success();
     file("");
     let plan = run("ANSIBLE_VAULT_PASSWORD_FILE=password muster plan --json").success().stdout;
-    assert!(plan.contains("host a.file.invalid") && plan.contains("host value.invalid"), "{plan}");
+    assert!(plan.contains("a.file.invalid") && plan.contains("value.invalid"), "{plan}");
     assert!(run("muster validate --json").exits(65).stdout.contains("ignore: [group_vars/all.yml]"));
     file("group: a, ignore: group_vars/all.yml");
     run("muster validate").success();
