@@ -90,6 +90,7 @@ def main() -> None:
     shutil.rmtree(mirror, ignore_errors=True)
     udebs = Path(sys.argv[2]) if len(sys.argv) > 2 else download_installer(folder / "installer")
     indexes = {
+        "main/binary-amd64/Release": "Archive: oldstable\nComponent: main\nArchitecture: amd64\n",
         "main/binary-amd64/Packages": add_system(mirror, folder / "system"),
         "main/debian-installer/binary-amd64/Packages": add_installer(mirror, udebs),
     }
@@ -99,7 +100,7 @@ def main() -> None:
     release += f"Date: {formatdate(usegmt=True)}\nSHA256:\n"
     for name, text in indexes.items():
         index = suite / name
-        index.parent.mkdir(parents=True)
+        index.parent.mkdir(parents=True, exist_ok=True)
         index.write_text(text)
         release += f" {sha256(index)} {index.stat().st_size} {name}\n"
     (suite / "Release").write_text(release)
