@@ -24,6 +24,7 @@ for name; do
     ;;
   *)
     systemctl is-active --quiet "$name" && continue
+    [ "$name" = slurmctld ] && awaits_jobs && continue
     reason=$(journalctl -u "$name" -n 50 -o cat --no-pager | grep -E 'fatal|error' | tail -n 1)
     echo "$name does not run: ${reason:-$(systemctl is-active "$name")}"
     exit 1

@@ -83,6 +83,11 @@ set_partitions() {
 [ "$1" != conversion ] || exit 0
 if [ "$1" = slurmdbd ]; then echo "starting slurmdbd; after an update of Slurm, it first converts its database"; fi
 
+if [ "$1" = slurmctld ] && awaits_jobs; then
+  echo "slurmctld starts when its jobs are restored"
+  exit 0
+fi
+
 running=$(systemctl is-active "$1")
 if [ "$1" = slurmctld ] && [ "$running" = active ]; then
   finish_launches

@@ -160,9 +160,10 @@ verify_jobs() {
   require_release "$saved"
 }
 
-# limit_running_jobs NUMBER: for the whole cluster; -1 is any number.
-limit_running_jobs() {
-  said=$(sacctmgr -i modify cluster "$cluster" set GrpJobs="$1" 2>&1) || case $said in *"Nothing modified"*) ;; *) fail "$said" ;; esac
+# limit_jobs RUNNING SUBMITTED: for the whole cluster. An empty text is any number.
+limit_jobs() {
+  said=$(sacctmgr -i modify cluster "$cluster" set GrpJobs="${1:--1}" GrpSubmitJobs="${2:--1}" 2>&1) ||
+    case $said in *"Nothing modified"*) ;; *) fail "$said" ;; esac
 }
 
 # Cancels those that cannot be held, and those that would run under the id of another account.
@@ -193,16 +194,17 @@ load_jobs() {
   verify_jobs
   systemctl stop slurmctld
   if [ ! -e $limit ]; then
-    sacctmgr -nP show cluster "$cluster" format=grpjobs > $limit.new
+    sacctmgr -nP show cluster "$cluster" format=grpjobs,grpsubmitjobs > $limit.new
     mv $limit.new $limit
   fi
-  limit_running_jobs 0
+  # A job that was submitted meanwhile would be held with the others.
+  limit_jobs 0 0
   replace_jobs "$MUSTER_BACKUP_FOLDER"
   rm -f "$state/clustername"
   slurm-start slurmctld
   hold_jobs
   close_lost_jobs
-  limit_running_jobs "$(grep . $limit || echo -1)"
+  limit_jobs "$(cut -d '|' -f 1 $limit)" "$(cut -d '|' -f 2 $limit)"
   rm $limit
 }
 

@@ -1,6 +1,11 @@
 # shellcheck shell=sh
 # Functions that read Slurm's files and the output of its commands. They change nothing.
 
+# Whether a restore is about to give a new head its jobs. A controller would accept others until then, and lose them.
+awaits_jobs() {
+  [ ! -e "${state:-}/job_state" ] && ls /var/lib/muster-backup/to-load/*/jobs > /dev/null 2>&1
+}
+
 # Reads `scontrol show node`, and prints the state with its flags, who keeps jobs off the node, and the reason.
 # That is `nobody`, `muster`, `health` for slurm-health, `slurm`, or `hand` for an administrator.
 node_state() {

@@ -11,6 +11,9 @@ use super::{JOURNAL, Journal, Phase, units};
 use crate::Node;
 use crate::files::remove_all;
 
+/// The folder with a file for each entry of data whose `load` has yet to begin. Recipes read it.
+const TO_LOAD: &str = "to-load";
+
 impl Node<'_> {
     /// For data that is gone. The agent is about to accept its empty place, and would then start the units that wait.
     pub(crate) fn await_restore(&self, keys: &BTreeSet<String>) -> Result<(), Fault> {
@@ -22,7 +25,19 @@ impl Node<'_> {
     }
 
     pub(super) fn hold_units(&self, key: &str) -> io::Result<()> {
-        let marker = self.own(INCOMPLETE).join(key);
+        self.mark(INCOMPLETE, key)
+    }
+
+    pub(super) fn announce_load(&self, key: &str) -> io::Result<()> {
+        self.mark(TO_LOAD, key)
+    }
+
+    pub(super) fn begin_load(&self, key: &str) -> io::Result<()> {
+        remove_all(&self.own(TO_LOAD).join(key))
+    }
+
+    fn mark(&self, folder: &str, key: &str) -> io::Result<()> {
+        let marker = self.own(folder).join(key);
         marker.parent().map_or(Ok(()), create_private_dir)?;
         write_atomic(&marker, b"", 0o600)
     }
@@ -35,6 +50,7 @@ impl Node<'_> {
     pub(crate) fn end_restore(&self) -> Result<(), Fault> {
         let mut journal: Journal = self.read(JOURNAL)?;
         remove_all(&self.own(INCOMPLETE))?;
+        remove_all(&self.own(TO_LOAD))?;
         for (key, progress) in journal.data.extract_if(.., |_, progress| progress.phase != Phase::Done) {
             // Its disk may have gone.
             for place in progress.places.iter().filter(|place| place.base.exists()) {

@@ -103,6 +103,9 @@ impl Node<'_> {
         for restore in &others {
             restore.exchange(&mut journal)?;
         }
+        for restore in restores.iter().filter(|restore| restore.data.load.is_some() && !journal.has_begun_loading) {
+            self.announce_load(&restore.data.key)?;
+        }
         // After half a `load`, the software may not start.
         if journal.has_begun_loading {
             for restore in &live {
@@ -307,6 +310,7 @@ impl Restore<'_> {
         if progress.phase == Phase::Done {
             return Ok(());
         }
+        self.node.begin_load(key)?;
         let fetched = self.node.own(&format!("loading/{key}"));
         if let Some((script, saved)) = self.data.load.as_ref().zip(self.manifest.saved.as_ref()) {
             self.node.update_status(key, |status| status.is_being_restored = true)?;
