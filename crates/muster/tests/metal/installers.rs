@@ -12,6 +12,8 @@ const INSTALLATION: Duration = Duration::from_hours(2);
 const ANSWERS_FOR_THE_RACK: &str = "
 d-i mirror/http/hostname string 10.93.0.1:8099
 d-i debian-installer/allow_unauthenticated boolean true
+d-i preseed/early_command string mkdir -p /usr/lib/post-base-installer.d; cd /usr/lib/post-base-installer.d; \
+    echo \"echo 'Acquire::AllowInsecureRepositories true;' >/target/etc/apt/apt.conf.d/00unsigned\" >00unsigned; chmod +x 00unsigned
 d-i apt-setup/services-select multiselect
 d-i apt-setup/enable-source-repositories boolean false
 d-i apt-setup/non-free-firmware boolean false

@@ -399,7 +399,8 @@ pub const SOAKS: &[Soak] = &[
         name: "installer",
         what: "Debian's installer runs to its end on a blank QEMU machine, with the example of a preseed file and a \
                mirror in the rack. The new system must become a ready node, and return from a reboot. A second disk with \
-               data must stay identical. `ksvalidator` checks the example of a kickstart file. Takes up to two hours.",
+               data must stay identical. `ksvalidator` checks the example of a kickstart file. Takes up to two hours. \
+               If the source of packages lacks the installer's components, `MUSTER_TEST_UDEBS` names a folder with them.",
         sources: &[PROGRAM, METAL, &["examples/metal"]],
         work: Work::Tests(
             Tests::new("--workspace --test metal", &["installers::"])

@@ -143,4 +143,6 @@ fn loss_of_the_head(lab: &mut Lab) {
     }
     assert_says(&lab.types("muster up"), &["muster up --restore"]);
     lab.types("muster up --restore n1").success();
+    // The jobs of the backup are held, since they may have run after it.
+    lab.types("muster exec n1 -- sh -c 'squeue -h -t PD -o %i | xargs -r scontrol release'").success();
 }
