@@ -88,7 +88,7 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     // A cluster that already runs from the Occopus files is taken over without any change.
     let exists = context.has_state() && !context.documents_of(&original.spec.name.value).is_empty()?;
     if !exists {
-        imported.cluster = NewFile::new(&imported.cluster).text().to_owned();
+        NewFile::new(&imported.cluster).text().clone_into(&mut imported.cluster);
     }
     if show && context.printer.is_text() {
         context.printer.data(&imported.cluster);

@@ -1,4 +1,4 @@
-"""mirror.py FOLDER [UDEBS]: makes a mirror of Debian 12 with only the packages of a small installation. It is not signed.
+"""mirror.py FOLDER [UDEBS]: makes an unsigned mirror of Debian 12 with the packages of a small installation.
 
 The packages come from this machine's own source, and apt verifies them. Not every source has the components of the
 installer; the folder UDEBS replaces them.
