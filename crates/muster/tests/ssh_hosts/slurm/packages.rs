@@ -1,4 +1,4 @@
-//! Slurm from the administrator's repository. Its packages have SchedMD's names, but only depend on those of the system.
+//! Slurm from the administrator's repository. Its packages have the upstream names, but only depend on those of the system.
 
 use muster_testkit::Package;
 
