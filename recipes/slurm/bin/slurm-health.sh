@@ -76,7 +76,7 @@ case $held_by:$node_flags:$reason in
 hand:*) case $node_flags in *DRAIN* | *FAIL* | *REBOOT*) ;; *) scontrol update nodename="$node" state=drain reason="$reason" ;; esac ;;
 *INVALID_REG*) ;;
 # The controller learns of new GPUs before slurmd does, and keeps the node drained when they agree again.
-nobody:* | health:* | slurm:*:gres/* | slurm:*:Low\ *)
+nobody:* | health:* | slurm:*:gres/* | slurm:*:Low\ * | slurm:*:SlurmdSpoolDir*)
   if [ -n "$found" ]; then
     scontrol update nodename="$node" state=drain reason="health check: $found"
   elif [ -n "$reason" ]; then

@@ -20,6 +20,20 @@ fn research_jobs_are_safe_from_full_disks_log_outs_and_power_cuts() {
     ends_with_a_power_cut(&campus);
 }
 
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_that_meet_a_full_disk_before_its_check_return_to_the_queue() {
+    let campus = Campus::new();
+    campus.up("");
+    campus.root(COMPUTE, "cd /usr/local/sbin; mv slurm-health paused; ln -s /bin/true slurm-health");
+    campus.lab.hosts.host(COMPUTE).fill("/tmp");
+
+    let job = campus.user("student", "sbatch --parsable --wrap true");
+    campus.until(HEAD, &format!("squeue -h -j {job} -O state,restartcnt"), "PENDING 1");
+    campus.root(COMPUTE, "rm /tmp/filler; cd /usr/local/sbin; mv paused slurm-health");
+    campus.until_state(&job, "COMPLETED");
+}
+
 fn survives_a_log_out(campus: &Campus) {
     let job = campus.start_job("", &format!("touch /dev/shm/work; {WAIT}; rm /dev/shm/work"));
     campus.until(COMPUTE, "ls /dev/shm/work", "/dev/shm/work");
