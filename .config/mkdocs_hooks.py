@@ -59,3 +59,13 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
         return f"[{link[1]}]({os.path.relpath(target, (DOCS / page.file.src_uri).parent)}{link[3] or ''})"
 
     return LINK.sub(within_site, FENCE.sub(r"\1", markdown))
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """Corrects lunr, which joins letters and numbers of its tree of words without a separator.
+
+    It then confuses parts of the tree if words have digits, and some searches find nothing.
+    """
+    (worker,) = Path(config.site_dir).glob("assets/javascripts/workers/search.*.min.js")
+    before, after = worker.read_text().split("e=e+s+o.id")
+    worker.write_text(f'{before}e=e+s+":"+o.id+","{after}')
