@@ -190,7 +190,8 @@ impl Subject {
             }
         }
         let asked = self.checks.iter().filter(|check| !matches!(check.kind, CheckKind::Ping | CheckKind::Agent));
-        let timeout_ms = u64::try_from(patience.answer_longest.as_millis()).unwrap_or(u64::MAX);
+        // The deadline below has to come first, since the agent would report a slow check as failed.
+        let timeout_ms = u64::try_from(patience.answer_longest.saturating_mul(2).as_millis()).unwrap_or(u64::MAX);
         let asked: Vec<Check> =
             asked.map(|check| Check { timeout_ms, stable_ms: 0, kind: check.kind.clone() }).collect();
         if asked.is_empty() {
