@@ -16,7 +16,8 @@ if [ "$form" = archive ] && [ "$(od -An -N4 -tx1 "$download")" = ' 50 4b 03 04' 
     contents() { unzip -p "$download"; }
     extract() {
         rm -rf "$folder.zip"
-        unzip -qo "$download" -d "$folder.zip"
+        # It keeps some reasons to itself.
+        unzip -qo "$download" -d "$folder.zip" || refuse 'is damaged, or has names that unzip cannot use'
         find "$folder.zip" -mindepth "$value" -maxdepth "$value" -type d -print0 | xargs -0 -I {} cp -alT {} "$folder"
         rm -rf "$folder.zip"
     }
