@@ -38,8 +38,8 @@ const TARGETS: [Target; 12] = [
     Target { name: "durations", inputs: 3_000_000, seeds: &["crates/base/doc/src/scalar.rs"] },
     Target { name: "dhcp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/dhcp.txt"] },
     Target { name: "tftp", inputs: 3_000_000, seeds: &["crates/clients/netboot/tests/common/tftp.txt"] },
-    Target { name: "lines", inputs: 60_000, seeds: &["crates/core/cloudinit/tests/common/lines.rs"] },
-    Target { name: "archives", inputs: 6_000, seeds: &["crates/dev/fuzz/src/archives.rs"] },
+    Target { name: "lines", inputs: 90_000, seeds: &["crates/core/cloudinit/tests/common/lines.rs"] },
+    Target { name: "archives", inputs: 9_000, seeds: &["crates/dev/fuzz/src/archives.rs"] },
 ];
 
 /// Each uses one CPU.
