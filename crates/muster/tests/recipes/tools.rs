@@ -112,15 +112,29 @@ fn software_from_other_sources_is_in_the_image() {
         );
         sandbox.write("recipes/other/recipe.yaml", &text);
     };
-    sandbox.write("cluster.yaml", "cluster: other\ngroups:\n  n: { recipe: other, image: debian-12 }\n");
+    let text = "cluster: other\nedition: 2027\ngroups:\n  n: { recipe: other, image: debian-12 }\n";
+    sandbox.write("cluster.yaml", text);
     recipe(&"0".repeat(64));
     let refused = sandbox.start(&["up"]).wait_within(LIMIT).exits(1);
     assert!(format!("{refused}").contains(&format!("has the SHA-256 {sum}")), "{refused}");
     recipe(&sum);
     sandbox.start(&["up"]).wait_within(LIMIT).success();
     let script = "cat /opt/app/file /usr/share/vendor; /opt/python/bin/python -c 'import six; print(six.__name__)'";
-    assert_eq!(
-        sandbox.muster(&["exec", "n-1", "--", "sh", "-c", script]).success().stdout,
-        "archived\npackaged\nsix\n"
-    );
+    let run = |script: &str| sandbox.muster(&["exec", "n-1", "--", "sh", "-c", script]).success().stdout;
+    assert_eq!(run(script), "archived\npackaged\nsix\n");
+
+    // The node has no uplink, so the software can return only if it has stayed.
+    let whole = fs_err::read_to_string(sandbox.work().join("recipes/other/recipe.yaml")).unwrap();
+    let only_repository = whole.lines().last().unwrap();
+    for recipe in [only_repository, &whole, only_repository] {
+        sandbox.write("recipes/other/recipe.yaml", recipe);
+        sandbox.start(&["up", "--yes"]).wait_within(LIMIT).success();
+        assert_eq!(run(script), "archived\npackaged\nsix\n");
+    }
+    let status = sandbox.muster(&["status", "--json"]).success().json();
+    let kept = status["kept"].as_array().unwrap().iter().filter(|kept| kept.to_string().contains("with the image"));
+    for kept in kept {
+        sandbox.muster(&["node", "kept", "rm", "n-1", kept["item"].as_str().unwrap(), "--yes"]).success();
+    }
+    assert_eq!(run("ls /opt"), "");
 }

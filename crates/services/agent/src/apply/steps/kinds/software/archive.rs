@@ -80,6 +80,7 @@ pub(super) fn adopt(
         return Ok(());
     }
     installed.manifest.has_unrecorded = listing.is_none();
+    installed.manifest.is_of_image = listing.is_some();
     for line in listing.iter().flat_map(|listing| listing.split(|byte| *byte == b'\n')) {
         let parts = Path::new(OsStr::from_bytes(line)).components();
         let listed: PathBuf = parts.filter(|part| matches!(part, Component::Normal(_))).collect();

@@ -52,6 +52,9 @@ pub(super) struct Manifest {
     pub(super) user: Option<u32>,
     /// Whether an older agent has installed files without recording them.
     pub(super) has_unrecorded: bool,
+    /// Whether the machine's image has brought the files.
+    #[serde(default)]
+    pub(super) is_of_image: bool,
     /// The packages and files of a virtual environment that the cluster has not installed.
     pub(super) of_others: BTreeSet<String>,
 }

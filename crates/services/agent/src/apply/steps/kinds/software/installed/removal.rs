@@ -21,6 +21,8 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item, folder: &str) -
     }
     Ok(if Ledger::on(undoer.machine).is_shared(&installed.folder) {
         Assessment::OnRequest("other nodes may use it on a shared file system")
+    } else if manifest.is_of_image {
+        Assessment::OnRequest("it came with the image, and the node may be unable to download it again")
     } else {
         Assessment::Undo("the unchanged files that the cluster has installed are deleted")
     })
@@ -38,6 +40,7 @@ pub(in crate::apply) async fn remove(
     }
     installed.manifest.repaired_step = None;
     installed.manifest.folder_mode = None;
+    installed.manifest.is_of_image = false;
     installed.write(Stage::Incomplete)?;
     files::remove_tree(&installed.staging_path())?;
     installed.delete(|_, _| true).await?;

@@ -264,6 +264,7 @@ pub(super) fn adopt(machine: &Machine, pip: &Pip, hash: Option<String>, is_of_im
         return Ok(());
     }
     let ledger = Ledger::on(machine);
+    installed.manifest.is_of_image = is_of_image;
     if is_of_image {
         ledger.record_own_folder(&installed.folder)?;
     } else {
