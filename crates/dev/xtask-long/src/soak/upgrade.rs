@@ -255,6 +255,12 @@ fn restore(place: &mut UpgradeSetup) -> Result<()> {
 
     place.move_state_away()?;
     place.today(&["state", "restore", "before", "--yes"])?;
+    // A restore leaves out the expiry, whose date may have passed.
+    let plan = place.today(&["plan"])?;
+    let changes = plan["changes"].as_array().context("a plan has changes")?;
+    let is_only_expiry = changes.len() == 1 && changes[0].to_string().contains("expiry");
+    ensure!(is_only_expiry && plan["summary"]["keep"] == ALL.len(), "the restore has lost something: {plan:#}");
+    place.today(&["up", "--yes"])?;
     inspect(place)?;
     place.remove()
 }
