@@ -90,7 +90,8 @@ async fn request_checks(node: &mut NodeRun<'_>, link: &Arc<dyn AgentLink>, check
             Ok(Ok(Some(fault))) => return Err(fault.into()),
             Ok(Err(error)) if error.is_temporary() => error.to_string(),
             Ok(Err(error)) => return Err(failed("of the agent", &error.to_string(), limit).into()),
-            Err(_) => "no answer".to_owned(),
+            Err(_) if reported.is_empty() => "no answer".to_owned(),
+            Err(_) => format!("no answer since \"{reported}\""),
         };
         let Some(pause) = backoff.pause_before_deadline() else {
             return Err(failed("of the agent", &error, limit).into());

@@ -175,6 +175,13 @@ fn one_of_twenty_that_hangs_is_reported_soon_after_the_others_are_ready() {
 }
 
 #[test]
+fn one_of_twenty_whose_check_hangs_is_reported_with_its_last_reason() {
+    let (outcome, _) = one_of_twenty(Trouble::HangCheck, None);
+    let ill = outcome.nodes.iter().find(|node| node.phase != Phase::Ready).unwrap();
+    assert!(ill.reason.ends_with(r#"no answer since "port 80: connection refused""#), "{ill:?}");
+}
+
+#[test]
 fn one_of_twenty_that_hangs_is_waited_for_as_long_as_the_file_says() {
     let (outcome, reported) = one_of_twenty(Trouble::HangStep, Some(Duration::from_mins(10)));
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Partly, 19), "{outcome:?}");

@@ -219,6 +219,9 @@ impl AgentLink for Link {
         };
         let refused = Some("connection refused");
         let mut events = vec![event(0, CheckState::Waiting, refused)];
+        if state.meets(&self.node, &Trouble::HangCheck) {
+            return Ok(Box::pin(stream::iter(events).chain(stream::pending())));
+        }
         if fails {
             events.push(event(0, CheckState::Failed, refused));
         } else {

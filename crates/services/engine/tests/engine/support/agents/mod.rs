@@ -44,6 +44,8 @@ pub(crate) enum Trouble {
     HangHook,
     /// A check fails.
     FailCheck,
+    /// A check says what it waits for, and does not end.
+    HangCheck,
     /// It reaches none of the nodes through which it is to join the gossip.
     CutOff,
 }
