@@ -272,7 +272,7 @@ impl UpgradeSetup {
         ensure!(down["leftovers"].as_array().is_some_and(Vec::is_empty), "`down` has left something: {down:#}");
         let left = self.before.difference(&self.sandbox.traces());
         // Network links of the machine may belong to others. The conversion of the state keeps a copy for the user.
-        let is_expected = |line: &String| line[2..].starts_with("link ") || line.contains("/muster/before-format-3");
+        let is_expected = |line: &String| line[2..].starts_with("link ") || line.contains("/muster/before-format-");
         let left: Vec<String> = left.into_iter().filter(|line| !is_expected(line)).collect();
         ensure!(left.is_empty(), "something is left on the machine:\n{}", left.join("\n"));
         Ok(())
