@@ -32,6 +32,10 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
     assert_says(&muster(&sandbox, "gossip members").success(), &format!("{own}:7376"));
     sh("web-2", "ip -d link show muster0 | grep -q bridge; ip link delete muster0");
 
+    // Each change raises the incarnation of the member, which the one with the new address has to exceed.
+    for number in 0..30 {
+        muster(&sandbox, &format!("gossip tags web-2 --set number={number}")).success();
+    }
     assert_eq!(apply("vpn: { hub: gate }"), "172.28.240.2");
     wait_for("the new address in gossip", PATIENCE, || {
         muster(&sandbox, "gossip members").success().stdout.contains("172.28.240.3:7376").then_some(())

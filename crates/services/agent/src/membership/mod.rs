@@ -134,12 +134,14 @@ impl Membership {
     /// Joins with the owner's settings. Returns when one of its seeds is known, or after a time limit.
     pub(crate) async fn join(&self, request: JoinRequest, address: IpAddr) -> Result<(), MembershipError> {
         let _changing = self.0.changing.lock().await;
-        let setup = Setup::new(&self.0.node.cluster, &self.0.node.name, address, request);
+        let mut setup = Setup::new(&self.0.node.cluster, &self.0.node.name, address, request);
         let contacts = setup.contacts.clone();
         let member = match self.member() {
             Some(member) if member.can_become(&setup).await => self.change(member, setup).await?,
             member => {
                 if let Some(member) = member {
+                    // Others accept a new address only with a higher incarnation, and that can be ahead of the clock.
+                    setup.born = setup.born.max(member.incarnation().await.saturating_add(1));
                     member.end().await;
                 }
                 let member = self.start(setup).await?;
@@ -348,6 +350,11 @@ impl Member {
         own.address == other.address
             && (own.place.port, own.place.metrics_port) == (other.place.port, other.place.metrics_port)
             && other.keys.first().is_some_and(|key| own.keys.contains(key))
+    }
+
+    async fn incarnation(&self) -> u32 {
+        let own = self.handle.with(|gossip, _| gossip.peer(gossip.name()).map(|own| own.incarnation));
+        own.await.ok().flatten().unwrap_or(self.setup.born)
     }
 
     async fn is_alone(&self) -> bool {
