@@ -96,7 +96,9 @@ def test_errors_have_a_code_and_a_hint():
 
 
 def test_ctrl_c_stops_the_operation_and_removes_the_temporary_cluster():
-    program = """import muster
+    # A background job of a shell script inherits that SIGINT is ignored.
+    program = """import muster, signal
+signal.signal(signal.SIGINT, signal.default_int_handler)
 with muster.temporary() as cluster:
     cluster.on_event = lambda event: print(event.text, flush=True)
     cluster.exec("*", "echo begun; sleep 1000")
