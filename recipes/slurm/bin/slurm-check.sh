@@ -1,13 +1,14 @@
 #!/bin/sh
 # slurm-check NAME…: whether daemons run, the controller answers, it counts on this node; the last line says what not.
 set -u
-node='' node_flags='' held_by='' reason=''
+node='' node_flags='' held_by='' reason='' limits_before_restore=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
 
 for name; do
+  case $name in slurmctld | slurmd | controller | registered) awaits_jobs && continue ;; esac
   case $name in
   controller)
     said=$(scontrol ping 2>&1) || { echo "$said" | head -n 1; exit 1; }
@@ -24,13 +25,18 @@ for name; do
     ;;
   *)
     systemctl is-active --quiet "$name" && continue
-    [ "$name" = slurmctld ] && awaits_jobs && continue
     reason=$(journalctl -u "$name" -n 50 -o cat --no-pager | grep -E 'fatal|error' | tail -n 1)
     echo "$name does not run: ${reason:-$(systemctl is-active "$name")}"
     exit 1
     ;;
   esac
 done
+
+if [ -e "$limits_before_restore" ]; then
+  echo "remedy: repeat the restore, or hold the jobs that Slurm has now with \`muster exec {{ node.name }} -- slurm-state finish-restore\`"
+  echo "Slurm accepts no jobs, since their restore has not ended"
+  exit 1
+fi
 
 # While an update from version 0.3 is under way, its sshd and SSSD admit users only if they find their line here.
 # {{ "In use: ldap" if surveyed("has_old_nodes") and vars.ldap }}

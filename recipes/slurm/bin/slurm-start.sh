@@ -83,8 +83,9 @@ set_partitions() {
 [ "$1" != conversion ] || exit 0
 if [ "$1" = slurmdbd ]; then echo "starting slurmdbd; after an update of Slurm, it first converts its database"; fi
 
-if [ "$1" = slurmctld ] && awaits_jobs; then
-  echo "slurmctld starts when its jobs are restored"
+# The slurmd of a head needs the controller.
+if [ "$1" != slurmdbd ] && awaits_jobs; then
+  echo "$1 starts when the jobs are restored"
   exit 0
 fi
 

@@ -3,10 +3,11 @@
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
 # slurm-state save-PART | load-PART | verify-PART: the same for Muster's backups; PART is `accounting` or `jobs`.
+# slurm-state finish-restore:            holds all jobs and accepts new ones again, after an unfinished `load-jobs`.
 # slurm-state prepare:                   runs before each start of slurmctld.
 # slurm-state keep-partitions:           runs before each stop.
 set -eu
-cluster='' roles='' slurm_user='' local_state='' state=''
+cluster='' roles='' slurm_user='' local_state='' state='' limits_before_restore=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
 # shellcheck source=/dev/null
@@ -190,22 +191,26 @@ END
 
 # Jobs of the backup may have run since, or belong to somebody whose access has ended, so none starts by itself.
 load_jobs() {
-  limit=/var/lib/slurm/limit-before-restore
   verify_jobs
   systemctl stop slurmctld
-  if [ ! -e $limit ]; then
-    sacctmgr -nP show cluster "$cluster" format=grpjobs,grpsubmitjobs > $limit.new
-    mv $limit.new $limit
+  if [ ! -e "$limits_before_restore" ]; then
+    sacctmgr -nP show cluster "$cluster" format=grpjobs,grpsubmitjobs > "$limits_before_restore.new"
+    mv "$limits_before_restore.new" "$limits_before_restore"
   fi
   # A job that was submitted meanwhile would be held with the others.
   limit_jobs 0 0
   replace_jobs "$MUSTER_BACKUP_FOLDER"
   rm -f "$state/clustername"
+  finish_restore
+}
+
+finish_restore() {
+  [ -e "$limits_before_restore" ] || fail "no restore of the jobs is unfinished"
   slurm-start slurmctld
   hold_jobs
   close_lost_jobs
-  limit_jobs "$(cut -d '|' -f 1 $limit)" "$(cut -d '|' -f 2 $limit)"
-  rm $limit
+  limit_jobs "$(cut -d '|' -f 1 "$limits_before_restore")" "$(cut -d '|' -f 2 "$limits_before_restore")"
+  rm "$limits_before_restore"
 }
 
 record=/var/lib/slurm/state-folder
@@ -219,6 +224,7 @@ prepare() {
     slurm-shares check "$state"
   fi
   case $roles in *" head "*) ;; *) return 0 ;; esac
+  if awaits_jobs; then fail "fatal: a restore would replace the jobs that Slurm accepts now; \`muster up\` continues it"; fi
   last=$(cat $record 2> /dev/null) || last=$local_state
   [ -d "$state" ] || install -d -m 700 -o "$slurm_user" "$state"
   if [ "$last" != "$state" ]; then
@@ -279,6 +285,7 @@ verify-accounting) verify_accounting ;;
 save-jobs) copy_jobs "$MUSTER_BACKUP_FOLDER" ;;
 load-jobs) load_jobs ;;
 verify-jobs) verify_jobs ;;
+finish-restore) finish_restore ;;
 prepare) prepare ;;
 keep-partitions) keep_partitions ;;
 # A unit file of version 0.3 may still call it.

@@ -1,6 +1,10 @@
 # shellcheck shell=sh
 # Functions that read Slurm's files and the output of its commands. They change nothing.
 
+# Exists while a restore keeps Slurm from accepting and starting jobs.
+# shellcheck disable=SC2034
+limits_before_restore=/var/lib/slurm/limit-before-restore
+
 # Whether a restore is about to give a new head its jobs. A controller would accept others until then, and lose them.
 awaits_jobs() {
   [ ! -e "${state:-}/job_state" ] && ls /var/lib/muster-backup/to-load/*/jobs > /dev/null 2>&1

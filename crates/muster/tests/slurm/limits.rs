@@ -56,3 +56,15 @@ fn settings_that_would_do_harm_or_nothing_are_refused() {
         assert_says(&sandbox.muster(&["validate"]).exits(65), message);
     }
 }
+
+#[test]
+fn jobs_that_cannot_start_are_requeued_also_with_other_parameters_of_the_scheduler() {
+    let sandbox = Sandbox::new(program!());
+    for (production, expected) in [(true, "bf_continue,nohold_on_prolog_fail"), (false, "bf_continue")] {
+        let vars = format!("vars:\n  production: {production}\n  extra_conf: SchedulerParameters=bf_continue\n");
+        sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &vars));
+        let rendered = sandbox.muster(&["file", "render", "head-1"]).success().stdout;
+        let last = rendered.rsplit("SchedulerParameters=").next().unwrap();
+        assert_eq!(last.split(['\n', '\\']).next(), Some(expected));
+    }
+}

@@ -1,5 +1,7 @@
 //! All hosts and the state are lost. The cluster file, the password and the target bring the cluster back.
 
+use muster_testkit::{PATIENCE, wait_for};
+
 use super::{PACKAGES, Site};
 use crate::lab::assert_says;
 use crate::systems;
@@ -53,6 +55,40 @@ fn slurm_returns_with_its_users_files_and_jobs() {
     assert!(site.on("a2", &job("after")).parse::<u32>().unwrap() > first.parse().unwrap());
     site.run("data backups run").success();
     site.run("status").success();
+}
+
+#[test]
+#[ignore = "soak data-backups"]
+fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
+    let site = Site::with(1, &[systems::SLURM, PACKAGES]);
+    let groups = "groups: { head: { recipe: [slurm/head, slurm/compute, slurm/login], hosts: [a1] } }";
+    site.describe("to: /data/backups", groups);
+    site.run("up --yes").success();
+    let job = "timeout 200 sbatch --parsable --wait --output /dev/null --wrap true";
+    site.on("a1", job);
+    let waiting = site.on("a1", "sbatch --parsable --begin now+1day --wrap true");
+    site.run("data backups run").success();
+    site.on("a1", "sync");
+
+    lose_everything(&site, &["a1"]);
+    site.run("up --yes --restore *").success();
+    assert_eq!(site.on("a1", "squeue -h -o '%i %r'"), format!("{waiting} JobHeldAdmin"));
+    site.on("a1", job);
+
+    // The head as a restore leaves it before the load: neither a reboot nor a person can start the controller.
+    let (jobs, marker) = ("/var/lib/slurm/slurmctld/job_state", "/var/lib/muster-backup/to-load/slurm");
+    site.on("a1", &format!("systemctl stop slurmctld; mv {jobs} /root; mkdir -p {marker}; touch {marker}/jobs"));
+    assert_eq!(site.on("a1", "systemctl start slurmctld 2>/dev/null || echo refused"), "refused");
+    site.on("a1", &format!("mv /root/job_state {jobs}; rm -r {marker}; systemctl restart slurmctld"));
+
+    // And as it is left by a restore that was given up during the load.
+    let limit = "sacctmgr -i modify cluster lab set GrpJobs=0 GrpSubmitJobs=0";
+    site.on("a1", &format!("echo '|' >/var/lib/slurm/limit-before-restore; {limit}"));
+    let status_says = |text| site.run("status").stdout.contains(text).then_some(());
+    wait_for("the fault in the status", PATIENCE, || status_says("Slurm accepts no jobs"));
+    site.run("exec head-1 -- slurm-state finish-restore").success();
+    site.on("a1", job);
+    site.run("up --yes").success();
 }
 
 #[test]
