@@ -159,6 +159,7 @@ fn the_notes_of_an_upgrade_are_listed_until_its_first_up() {
     index["versions"][0]["program"] = "0.4.0".into();
     documents.commit(vec![muster_store::Write::json(name, &index).unwrap()]).unwrap();
     assert!(has_notes("upgrade --dry-run") && has_notes("upgrade"));
+    assert!(!lab.run("upgrade --dry-run").stdout.contains("No backup covers data"));
 
     lab.run("up").success();
     assert!(!has_notes("upgrade --dry-run"));

@@ -45,7 +45,7 @@ pub(super) fn subjects(
     let others = [
         ("all", true),
         ("worker", groups.iter().any(|group| group.worker.is_some())),
-        ("data", nodes.iter().any(|node| node.keep || !node.data.is_empty())),
+        ("data", nodes.iter().any(has_data)),
         // Tables of machines are among the files.
         ("inventories", !file.inventories.is_empty() || subjects.contains("metal")),
         ("CAs", !crate::ca::authorities(context).names()?.is_empty()),
@@ -54,6 +54,10 @@ pub(super) fn subjects(
     ];
     subjects.extend(others.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name.to_owned()));
     Ok(subjects)
+}
+
+fn has_data(node: &NodeRecord) -> bool {
+    node.keep || !node.data.claims.is_empty() || node.data.volumes.as_ref().is_some_and(|volumes| !volumes.is_empty())
 }
 
 /// The notes of the releases after `version`, the oldest release first. What is unknown excludes no note.

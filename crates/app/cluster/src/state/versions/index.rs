@@ -71,12 +71,15 @@ impl Index {
         self.versions.last()
     }
 
-    /// 0 if there is no version.
-    /// The release of Muster whose recipes the nodes have. `None` if it is older than 0.4, or there is no version.
+    /// The oldest release of Muster whose recipes nodes may have. `None` if it is older than 0.4, or there is no version.
     pub fn program(&self) -> Option<&str> {
-        self.applied_by.as_deref().or_else(|| self.get(self.current)?.program.as_deref())
+        let is_complete =
+            |version: &&Version| matches!(version.result, VersionResult::Succeeded | VersionResult::Unknown);
+        let on_all_nodes = self.versions.iter().rfind(is_complete).or(self.versions.first());
+        self.applied_by.as_deref().or_else(|| on_all_nodes?.program.as_deref())
     }
 
+    /// 0 if there is no version.
     pub fn latest_number(&self) -> u64 {
         self.latest().map_or(0, |latest| latest.number)
     }
@@ -225,6 +228,22 @@ mod tests {
         assert_eq!(add(&mut index, Failed, Some(2)), Some(2));
         assert_eq!(add(&mut index, Succeeded, Some(2)), Some(1));
         assert_eq!(add(&mut index, Succeeded, Some(1)), None);
+    }
+
+    #[test]
+    fn a_new_program_counts_once_it_has_configured_all_nodes() {
+        let mut index = Index::default();
+        for (result, program, counted) in [
+            (Failed, "0.4.0", "0.4.0"),
+            (Succeeded, "0.4.0", "0.4.0"),
+            (VersionResult::Partial, "0.5.0", "0.4.0"),
+            (Failed, "0.5.0", "0.4.0"),
+            (Succeeded, "0.5.0", "0.5.0"),
+        ] {
+            add(&mut index, result, None);
+            index.versions.last_mut().unwrap().program = Some(program.to_owned());
+            assert_eq!(index.program(), Some(counted), "{result:?}");
+        }
     }
 
     #[test]
