@@ -63,8 +63,9 @@ fn jobs_that_cannot_start_are_requeued_also_with_other_parameters_of_the_schedul
     for (production, expected) in [(true, "bf_continue,nohold_on_prolog_fail"), (false, "bf_continue")] {
         let vars = format!("vars:\n  production: {production}\n  extra_conf: SchedulerParameters=bf_continue\n");
         sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &vars));
-        let rendered = sandbox.muster(&["file", "render", "head-1"]).success().stdout;
+        let rendered =
+            sandbox.muster(&["file", "render", "--node=head-1", "--any-address=10.0.0.1,10.0.0.1"]).success().stdout;
         let last = rendered.rsplit("SchedulerParameters=").next().unwrap();
-        assert_eq!(last.split(['\n', '\\']).next(), Some(expected));
+        assert_eq!(last.lines().next(), Some(expected));
     }
 }
