@@ -79,6 +79,8 @@ fn quickstart_edit_mistake_scale_crash_removal() {
     // The width of columns depends on their content.
     settings.add_filter(r"\[time\] {3,}", "[time]  ");
     settings.add_filter(r"(TOOK|SINCE) +WHY", "$1  WHY");
+    // Machines are created at the same time, and get their addresses in any order.
+    settings.add_filter(r"10\.77\.0\.\d", "[address]");
     settings.add_filter(r"machine [a-z0-9-]+-[0-9a-f]{8}", "machine [id]");
     settings.add_filter(r"/[^\s]*/work/", "/work/");
     settings.set_snapshot_path("../snapshots");
