@@ -12,7 +12,9 @@ fn a_host_with_only_a_password_sees_one_refused_log_in_and_sudo_may_have_any_wor
     lab.describe("hosts: [a1], recipe: baseline");
     let plan = typed(&lab, lab.hosts.password(), "plan").success();
     assert_says(&plan, &["Password to log in", "nginx (80/tcp)"]);
-    assert_eq!(lab.hosts.run("a1", "journalctl --sync; journalctl -u ssh | grep -c 'closed by authenticating'"), "1\n");
+    // Not by unit: a line has none if its process has ended before the journal reads it.
+    let refusals = "journalctl --sync; journalctl | grep -c 'by authenticating user'";
+    assert_eq!(lab.hosts.run("a1", refusals), "1\n");
 
     lab.hosts.run("a1", "cp -r /home/plain/.ssh /home/asked; chown -R asked /home/asked");
     lab.replace_program("a1", "sudo", "exec /usr/bin/sudo \"$@\" 2>/dev/null");
