@@ -56,6 +56,9 @@ impl fmt::Display for Violation {
     }
 }
 
+/// The starts of the paths that the commands of the features write.
+const MADE_BY_COMMANDS: [&str; 3] = ["/srv/made-by", "/srv/undone", "/srv/marked"];
+
 /// Patterns for entries of plans, each with a pattern for the facts that such an entry may change.
 static EFFECTS: LazyLock<Vec<(Regex, String)>> = LazyLock::new(|| {
     let effects: std::collections::BTreeMap<String, Vec<String>> = crate::read_toml("plan-effects.toml");
@@ -173,7 +176,7 @@ pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<D
         let parts: Vec<&str> = difference.fact.split(' ').collect();
         let is_created = |fact: String| !first.has(&difference.place, &fact);
         match parts[..] {
-            ["file" | "folder", path] if path.starts_with("/srv/made-by") || path.starts_with("/srv/undone") => {
+            ["file" | "folder", path] if MADE_BY_COMMANDS.iter().any(|start| path.starts_with(start)) => {
                 words.contains("commands")
             }
             ["file", path] if path.starts_with("/srv/ensured") => words.contains("ensure"),

@@ -2,7 +2,7 @@
 # Gives Docker two images that contain only busybox.
 set -eu
 
-systemctl restart docker
+systemctl start docker
 for image in model:1 model:2; do
     tar -C /bin -c busybox | docker import - "$image"
 done

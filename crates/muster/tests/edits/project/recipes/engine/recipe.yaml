@@ -2,7 +2,6 @@ name: engine
 description: Runs Docker with two small images.
 
 packages: [docker.io, busybox-static]
-disks: [/var/lib/docker]
 
 files:
   /etc/import-images: { source: import-images.sh }
