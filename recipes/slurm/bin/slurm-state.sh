@@ -21,7 +21,7 @@ work_folder() {
   trap 'rm -rf "$work"' EXIT
 }
 
-# copy_jobs FOLDER
+# copy_jobs FOLDER: comes before the dump. A job refers to its row in the accounting, and gets no other if that is missing.
 copy_jobs() {
   # The controller writes its state at most five seconds after a change.
   sleep 6
@@ -76,8 +76,8 @@ replace_jobs() {
 
 save() (
   work_folder
-  mariadb-dump --single-transaction --routines --add-drop-database --databases slurm_acct_db > "$work/accounting.sql"
   copy_jobs "$work"
+  mariadb-dump --single-transaction --routines --add-drop-database --databases slurm_acct_db > "$work/accounting.sql"
   copy_lists "$work"
   tar -C "$work" -cz accounting.sql jobs accounts limits.set
 )
@@ -106,20 +106,45 @@ restore() {
   echo "the present state is saved in $before"
   systemctl stop slurmctld slurmdbd
   mariadb < "$work/accounting.sql"
+  skip_used_rows
   if [ "$1" = all ]; then replace_jobs "$work"; fi
   slurm-start slurmdbd
   slurm-start slurmctld
   apply_lists "$work"
+  if [ "$1" = all ]; then close_lost_jobs; fi
 }
 
 dump=/usr/local/lib/slurm/dump
 jobs_table="slurm_acct_db.\`${cluster}_job_table\`"
 steps_table="slurm_acct_db.\`${cluster}_step_table\`"
+early_copy=/var/lib/slurm/jobs-before-dump
 
+# Jobs that are newer than the dump would write to the rows of later jobs, if those got the same numbers.
+skip_used_rows() {
+  mariadb -Ne "SHOW TABLES LIKE '%\_job\_table'" slurm_acct_db | while read -r table; do
+    mariadb -e "ALTER TABLE \`$table\` AUTO_INCREMENT = $(date +%s)000" slurm_acct_db
+  done
+}
+
+# A backup saves the accounting first, so this takes the copy for `save-jobs`.
 save_accounting() {
+  rm -rf $early_copy
+  if [ "$state" = "$local_state" ]; then
+    work_folder
+    if (copy_jobs "$work"); then mkdir $early_copy && mv "$work/jobs" $early_copy; fi
+  fi
   $dump save slurm_acct_db
   copy_lists "$MUSTER_BACKUP_FOLDER"
   installed_release > "$MUSTER_BACKUP_FOLDER/release"
+}
+
+save_jobs() {
+  if [ -d $early_copy/jobs ] && [ -n "$(find $early_copy -maxdepth 0 -mmin -60)" ]; then
+    mv $early_copy/jobs "$MUSTER_BACKUP_FOLDER"
+  else
+    copy_jobs "$MUSTER_BACKUP_FOLDER"
+  fi
+  rm -rf $early_copy
 }
 
 verify_accounting() {
@@ -145,6 +170,7 @@ load_accounting() {
   require_release "$(cat "$MUSTER_BACKUP_FOLDER/release")"
   systemctl stop slurmctld slurmdbd
   $dump load
+  skip_used_rows
   translate_ids
   # Since 24.11, this file has the id of the cluster in the replaced database. The controller writes it again.
   rm -f "$state/clustername"
@@ -177,7 +203,7 @@ hold_jobs() {
     NF && ($2 != "PENDING" || $3 != 0 || index(users, " " $4 " ") || index(groups, " " $5 " ")) { print $1 }' | xargs -r scancel
 }
 
-# The accounting is saved before the queue. Jobs that ended in between would run forever in it. The state 4 is CANCELLED.
+# Jobs that only the accounting has would run or wait forever in it. The state 4 is CANCELLED.
 close_lost_jobs() {
   now=$(date +%s)
   queue=$(squeue -ha -o %A)
@@ -282,7 +308,7 @@ restore-accounting) restore accounting ;;
 save-accounting) save_accounting ;;
 load-accounting) load_accounting ;;
 verify-accounting) verify_accounting ;;
-save-jobs) copy_jobs "$MUSTER_BACKUP_FOLDER" ;;
+save-jobs) save_jobs ;;
 load-jobs) load_jobs ;;
 verify-jobs) verify_jobs ;;
 finish-restore) finish_restore ;;

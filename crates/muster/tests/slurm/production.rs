@@ -171,6 +171,23 @@ fn research_jobs_and_accounting_are_restored_to_a_new_head() {
     sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
     as_root(&sandbox, "head-1", &format!("{restore}; scontrol release 2")).success();
     wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
+
+    // Job 3 is newer than the dumps. It is not in the queue of that backup, and does not take the record of job 4.
+    let dumps = "mkdir /tmp/accounting /tmp/queue; slurm-state save > /tmp/saved &&
+        MUSTER_BACKUP_FOLDER=/tmp/accounting slurm-state save-accounting";
+    as_root(&sandbox, "head-1", dumps).success();
+    as_student(&sandbox, "head-1", "cd /tmp; sbatch --hold --job-name latecomer --wrap true").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 3 -o state", "PENDING");
+    let queue = "MUSTER_BACKUP_FOLDER=/tmp/queue slurm-state save-jobs && grep -c latecomer /tmp/queue/jobs/job_state";
+    assert_eq!(as_root(&sandbox, "head-1", queue).stdout, "0\n");
+
+    as_root(&sandbox, "head-1", "slurm-state restore-accounting < /tmp/saved").success();
+    as_student(&sandbox, "head-1", "cd /tmp; sbatch --wait --wrap false").exits(1);
+    wait_until_printed(&sandbox, "sacct -aXnP -j 4 -o state", "FAILED");
+    as_root(&sandbox, "head-1", "scontrol release 3").success();
+    as_student(&sandbox, "head-1", "cd /tmp; sbatch --wait --dependency afterany:3 --wrap true").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 5 -o state", "COMPLETED");
+    assert_eq!(as_root(&sandbox, "head-1", "sacct -aXnP -j 4 -o state").stdout, "FAILED\n");
 }
 
 #[test]
