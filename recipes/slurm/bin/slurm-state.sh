@@ -121,7 +121,8 @@ early_copy=/var/lib/slurm/jobs-before-dump
 
 # Jobs that are newer than the dump would write to the rows of later jobs, if those got the same numbers.
 skip_used_rows() {
-  mariadb -Ne "SHOW TABLES LIKE '%\_job\_table'" slurm_acct_db | while read -r table; do
+  tables=$(mariadb -Ne "SHOW TABLES LIKE '%\_job\_table'" slurm_acct_db)
+  for table in $tables; do
     mariadb -e "ALTER TABLE \`$table\` AUTO_INCREMENT = $(date +%s)000" slurm_acct_db
   done
 }
@@ -138,6 +139,7 @@ save_accounting() {
   installed_release > "$MUSTER_BACKUP_FOLDER/release"
 }
 
+# A copy that is older than an hour is taken for that of an interrupted backup.
 save_jobs() {
   if [ -d $early_copy/jobs ] && [ -n "$(find $early_copy -maxdepth 0 -mmin -60)" ]; then
     mv $early_copy/jobs "$MUSTER_BACKUP_FOLDER"
