@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use muster_stdx::{FileLock, LockMode};
 use nix::sys::signal::{Signal, kill};
@@ -15,6 +16,8 @@ use crate::{Traces, user};
 
 /// Environment variables that the program inherits from the test; all others are set here or unset.
 const PASSED_ON: [&str; 3] = ["PATH", "RUST_BACKTRACE", "MUSTER_LOG"];
+/// How long `ssh` may wait for a silent host: the program lets it send four keep-alive messages, 15 seconds apart.
+const SSH_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The environment in which a test runs the program. Remaining clusters are removed when this is dropped.
 pub struct Sandbox {
@@ -211,6 +214,7 @@ impl Sandbox {
             }
         }
         let own = self.root().to_string_lossy().into_owned();
+        wait_for_connections(&own);
         for process in processes().into_iter().filter(|process| process.command.contains(&own)) {
             complaints.push(format!("process {} outlived its cluster: {}", process.pid, process.command));
             // Its nodes end with it. It may have ended by itself since it was listed.
@@ -228,6 +232,16 @@ impl Drop for Sandbox {
         if !std::thread::panicking() {
             assert!(complaints.is_empty(), "the sandbox could not be cleaned:\n{}", complaints.join("\n"));
         }
+    }
+}
+
+/// Gives the SSH connections of a sandbox time to end. Those of a killed program end when the host closes them, or when `ssh`
+/// gives up on a host that is gone.
+fn wait_for_connections(root: &str) {
+    let is_connection = |command: &str| command.contains(root) && command.contains("ControlMaster=yes");
+    let start = Instant::now();
+    while start.elapsed() < SSH_TIMEOUT && processes().iter().any(|process| is_connection(&process.command)) {
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
