@@ -33,7 +33,7 @@ for name; do
 done
 
 if [ -e "$limits_before_restore" ]; then
-  echo "remedy: repeat the restore, or hold the jobs that Slurm has now with \`muster exec {{ node.name }} -- slurm-state finish-restore\`"
+  echo "remedy: repeat the restore, or give it up and hold the jobs that Slurm has now with \`muster exec {{ node.name }} -- slurm-state finish-restore\`"
   echo "Slurm accepts no jobs, since their restore has not ended"
   exit 1
 fi

@@ -3,7 +3,7 @@
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
 # slurm-state save-PART | load-PART | verify-PART: the same for Muster's backups; PART is `accounting` or `jobs`.
-# slurm-state finish-restore:            holds all jobs and accepts new ones again, after an unfinished `load-jobs`.
+# slurm-state finish-restore:            holds all jobs and accepts new ones again, after a restore that was given up.
 # slurm-state prepare:                   runs before each start of slurmctld.
 # slurm-state keep-partitions:           runs before each stop.
 set -eu
@@ -13,6 +13,8 @@ cluster='' roles='' slurm_user='' local_state='' state='' limits_before_restore=
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
 umask 077
+# The ids that have changed since the backup of the jobs, until their restore has ended.
+restored_ids=/var/lib/slurm/ids-of-restore
 
 fail() { echo "$*" >&2; exit 1; }
 
@@ -74,6 +76,9 @@ replace_jobs() {
   chown -R "$slurm_user:" "$state/"
 }
 
+# Since 24.11, the controller refuses a database that has another id for the cluster. Without an id, it takes that one.
+forget_cluster_id() { [ ! -e "$state/clustername" ] || sed -i 's/|.*//' "$state/clustername"; }
+
 save() (
   work_folder
   copy_jobs "$work"
@@ -107,7 +112,11 @@ restore() {
   systemctl stop slurmctld slurmdbd
   mariadb < "$work/accounting.sql"
   skip_used_rows
-  if [ "$1" = all ]; then replace_jobs "$work"; fi
+  if [ "$1" = all ]; then
+    replace_jobs "$work"
+    rm -f "$limits_before_restore" $restored_ids
+  fi
+  forget_cluster_id
   slurm-start slurmdbd
   slurm-start slurmctld
   apply_lists "$work"
@@ -117,7 +126,8 @@ restore() {
 dump=/usr/local/lib/slurm/dump
 jobs_table="slurm_acct_db.\`${cluster}_job_table\`"
 steps_table="slurm_acct_db.\`${cluster}_step_table\`"
-early_copy=/var/lib/slurm/jobs-before-dump
+early_copies=/var/lib/slurm/jobs-before-dump
+early_copy=$early_copies/${MUSTER_BACKUP_RUN:-$$}
 
 # Jobs that are newer than the dump would write to the rows of later jobs, if those got the same numbers.
 skip_used_rows() {
@@ -127,26 +137,25 @@ skip_used_rows() {
   done
 }
 
-# A backup saves the accounting first, so this takes the copy for `save-jobs`.
+# A backup saves the accounting first, so this takes the copy for `save-jobs` of the same run.
 save_accounting() {
-  rm -rf $early_copy
+  rm -rf $early_copies
   if [ "$state" = "$local_state" ]; then
     work_folder
-    if (copy_jobs "$work"); then mkdir $early_copy && mv "$work/jobs" $early_copy; fi
+    if (copy_jobs "$work"); then mkdir -p "$early_copy" && mv "$work/jobs" "$early_copy"; fi
   fi
   $dump save slurm_acct_db
   copy_lists "$MUSTER_BACKUP_FOLDER"
   installed_release > "$MUSTER_BACKUP_FOLDER/release"
 }
 
-# A copy that is older than an hour is taken for that of an interrupted backup.
 save_jobs() {
-  if [ -d $early_copy/jobs ] && [ -n "$(find $early_copy -maxdepth 0 -mmin -60)" ]; then
-    mv $early_copy/jobs "$MUSTER_BACKUP_FOLDER"
+  if [ -d "$early_copy/jobs" ]; then
+    mv "$early_copy/jobs" "$MUSTER_BACKUP_FOLDER"
   else
     copy_jobs "$MUSTER_BACKUP_FOLDER"
   fi
-  rm -rf $early_copy
+  rm -rf $early_copies
 }
 
 verify_accounting() {
@@ -155,7 +164,7 @@ verify_accounting() {
 }
 
 # old_ids user|group
-old_ids() { awk -v kind="$1" '$1 == kind { print $2 }' "${MUSTER_ID_MAP:-/dev/null}"; }
+old_ids() { [ ! -e $restored_ids ] || awk -v kind="$1" '$1 == kind { print $2 }' $restored_ids; }
 
 # One statement changes all ids of a column, since two accounts may have each other's.
 translate_ids() {
@@ -174,8 +183,7 @@ load_accounting() {
   $dump load
   skip_used_rows
   translate_ids
-  # Since 24.11, this file has the id of the cluster in the replaced database. The controller writes it again.
-  rm -f "$state/clustername"
+  forget_cluster_id
   slurm-start slurmdbd
   apply_lists "$MUSTER_BACKUP_FOLDER"
 }
@@ -208,10 +216,11 @@ hold_jobs() {
 # Jobs that only the accounting has would run or wait forever in it. The state 4 is CANCELLED.
 close_lost_jobs() {
   now=$(date +%s)
-  queue=$(squeue -ha -o %A)
+  # Without `--array`, a task that was requeued is listed under the id of its array.
+  queue=$(squeue -ha --array -o %A)
   mariadb <<END
 UPDATE $jobs_table SET state = 4, time_end = GREATEST(time_submit, time_start)
-  WHERE time_end = 0 AND time_submit < $now AND id_job NOT IN ($(echo "${queue:-0}" | paste -sd ,));
+  WHERE time_end = 0 AND time_submit < $now AND id_job NOT IN ($(echo "${queue:-0}" | sort -u | paste -sd ,));
 UPDATE $steps_table AS step JOIN $jobs_table AS job USING (job_db_inx) SET step.state = 4, step.time_end = step.time_start
   WHERE step.time_end = 0 AND job.time_end != 0;
 END
@@ -227,6 +236,7 @@ load_jobs() {
   fi
   # A job that was submitted meanwhile would be held with the others.
   limit_jobs 0 0
+  cat "${MUSTER_ID_MAP:-/dev/null}" > $restored_ids
   replace_jobs "$MUSTER_BACKUP_FOLDER"
   rm -f "$state/clustername"
   finish_restore
@@ -235,10 +245,12 @@ load_jobs() {
 finish_restore() {
   [ -e "$limits_before_restore" ] || fail "no restore of the jobs is unfinished"
   slurm-start slurmctld
-  hold_jobs
+  # If somebody has lifted the limit, the jobs that run are not those of the backup.
+  running_max=$(sacctmgr -nP show cluster "$cluster" format=grpjobs)
+  if [ "$running_max" = 0 ]; then hold_jobs; fi
   close_lost_jobs
   limit_jobs "$(cut -d '|' -f 1 "$limits_before_restore")" "$(cut -d '|' -f 2 "$limits_before_restore")"
-  rm "$limits_before_restore"
+  rm -f "$limits_before_restore" $restored_ids
 }
 
 record=/var/lib/slurm/state-folder
@@ -264,6 +276,8 @@ prepare() {
       cp -a "$last/." "$state/"
       sync -f "$state"
     fi
+    # The jobs may be those of a former head.
+    forget_cluster_id
     chown "$slurm_user:" "$state"
     chmod 700 "$state"
     echo "$state" > $record
@@ -313,7 +327,13 @@ verify-accounting) verify_accounting ;;
 save-jobs) save_jobs ;;
 load-jobs) load_jobs ;;
 verify-jobs) verify_jobs ;;
-finish-restore) finish_restore ;;
+finish-restore)
+  # This folder is there until the restore ends or is given up.
+  if ls -d /var/lib/muster-backup/loading/*/jobs > /dev/null 2>&1; then
+    fail "the restore would replace the jobs that Slurm accepts now; \`muster up\` continues it"
+  fi
+  finish_restore
+  ;;
 prepare) prepare ;;
 keep-partitions) keep_partitions ;;
 # A unit file of version 0.3 may still call it.

@@ -60,7 +60,7 @@ fn settings_that_would_do_harm_or_nothing_are_refused() {
 #[test]
 fn jobs_that_cannot_start_are_requeued_also_with_other_parameters_of_the_scheduler() {
     let sandbox = Sandbox::new(program!());
-    for (production, expected) in [(true, "bf_continue,nohold_on_prolog_fail"), (false, "bf_continue")] {
+    for (production, expected) in [(true, "nohold_on_prolog_fail,bf_continue"), (false, "bf_continue")] {
         let vars = format!("vars:\n  production: {production}\n  extra_conf: SchedulerParameters=bf_continue\n");
         sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &vars));
         let rendered =

@@ -157,6 +157,25 @@ fn research_jobs_use_mpi_and_modules_and_outlast_the_head() {
     as_student(&sandbox, "login-1", "srun -C compute -N 2 true").success();
 }
 
+/// Slurm 24.11 gives the cluster another id in each new database.
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_outlast_the_head_and_its_database_on_debian_13() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    let settings = "vars:\n  production: true\n  shared: [{ path: /srv/slurm }]\n  state_folder: /srv/slurm\n";
+    let file = format!("{SMALL}  storage: {{ recipe: slurm/storage, image: debian-12 }}\n");
+    up(&sandbox, &file.replace("vars:\n", settings).replace("debian-12", "debian-13")).success();
+    as_student(&sandbox, "head-1", "cd /tmp; srun true && sbatch --hold --wrap true").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED PENDING");
+    let saved = as_root(&sandbox, "head-1", "slurm-state save > /tmp/saved; base64 /tmp/saved").success().stdout;
+
+    sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
+    let restore = format!("echo '{saved}' | base64 -d | slurm-state restore-accounting && scontrol release 2");
+    as_root(&sandbox, "head-1", &restore).success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
+}
+
 #[test]
 #[ignore = "soak slurm"]
 fn research_jobs_and_accounting_are_restored_to_a_new_head() {
@@ -174,11 +193,12 @@ fn research_jobs_and_accounting_are_restored_to_a_new_head() {
 
     // Job 3 is newer than the dumps. It is not in the queue of that backup, and does not take the record of job 4.
     let dumps = "mkdir /tmp/accounting /tmp/queue; slurm-state save > /tmp/saved &&
-        MUSTER_BACKUP_FOLDER=/tmp/accounting slurm-state save-accounting";
+        MUSTER_BACKUP_RUN=one MUSTER_BACKUP_FOLDER=/tmp/accounting slurm-state save-accounting";
     as_root(&sandbox, "head-1", dumps).success();
     as_student(&sandbox, "head-1", "cd /tmp; sbatch --hold --job-name latecomer --wrap true").success();
     wait_until_printed(&sandbox, "sacct -aXnP -j 3 -o state", "PENDING");
-    let queue = "MUSTER_BACKUP_FOLDER=/tmp/queue slurm-state save-jobs && grep -c latecomer /tmp/queue/jobs/job_state";
+    let queue = "MUSTER_BACKUP_RUN=one MUSTER_BACKUP_FOLDER=/tmp/queue slurm-state save-jobs &&
+        grep -c latecomer /tmp/queue/jobs/job_state";
     assert_eq!(as_root(&sandbox, "head-1", queue).stdout, "0\n");
 
     as_root(&sandbox, "head-1", "slurm-state restore-accounting < /tmp/saved").success();

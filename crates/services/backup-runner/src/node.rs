@@ -13,12 +13,15 @@ use muster_types::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::backup::random_id;
 use crate::files::remove_all;
 
 pub struct Node<'a> {
     /// `/`, except in tests. The paths of data are not below it.
     root: PathBuf,
     pub(crate) settings: NodeSettings,
+    /// A random name of this run, by which the `save` scripts of several entries know that they belong together.
+    pub(crate) run: String,
     output: &'a dyn Fn(Message),
     has_failed: Cell<bool>,
 }
@@ -32,7 +35,7 @@ impl<'a> Node<'a> {
         // The parser's own message may quote a secret.
         let settings =
             serde_json::from_slice(&text).map_err(|_| unreadable(format!("cannot parse {SETTINGS_FILE}")))?;
-        Ok(Self { root: root.to_owned(), settings, output, has_failed: Cell::new(false) })
+        Ok(Self { root: root.to_owned(), settings, run: random_id(), output, has_failed: Cell::new(false) })
     }
 
     pub fn has_failed(&self) -> bool {

@@ -82,7 +82,8 @@ impl Node<'_> {
     pub(crate) fn save(&self, data: &Definition, folder: &Path) -> Result<(), Fault> {
         self.progress(format!("running `save` of {}", data.key));
         let script = data.save.as_deref().unwrap_or("false");
-        let result = shell(script, &[("MUSTER_BACKUP_FOLDER", folder)], Some(folder))?;
+        let variables = [("MUSTER_BACKUP_FOLDER", folder), ("MUSTER_BACKUP_RUN", Path::new(&self.run))];
+        let result = shell(script, &variables, Some(folder))?;
         result.map(drop).map_err(|reason| self.failure_of("save", &reason))
     }
 

@@ -164,7 +164,13 @@ fn jobs<'a>(members: &'a [Member], selection: &Selection, request: &Request) -> 
         return Err(Failure::usage(format!("several nodes have this data: {names}"), "choose one with `--node`"));
     }
 
-    let job = |((key, _), nodes): ((&String, &str), _)| {
+    let mut jobs: Vec<Job<'a>> = Vec::new();
+    for ((key, _), nodes) in holders {
+        // A node saves its entries in one run, as its timer does, since a recipe may keep them consistent with each other.
+        if let Some(keys) = jobs.iter_mut().find_map(|job| job.keys_to_save_only_on(&nodes)) {
+            keys.insert(key.clone());
+            continue;
+        }
         let (key, keys) = (key.clone(), [key.clone()].into());
         let order = match request {
             Request::Run { accepts, .. } => Order::Run { keys, accepts: *accepts },
@@ -174,9 +180,19 @@ fn jobs<'a>(members: &'a [Member], selection: &Selection, request: &Request) -> 
             }
             Request::Test { at, scratch } => Order::Test { key, at: *at, scratch: scratch.clone() },
         };
-        Job { nodes, order }
-    };
-    Ok(holders.into_iter().map(job).collect())
+        jobs.push(Job { nodes, order });
+    }
+    Ok(jobs)
+}
+
+impl Job<'_> {
+    /// The keys of this job, if it makes backups, and both it and `nodes` are the same single node.
+    fn keys_to_save_only_on(&mut self, nodes: &[&Member]) -> Option<&mut BTreeSet<String>> {
+        match (&mut self.order, self.nodes.as_slice(), nodes) {
+            (Order::Run { keys, .. }, [own], [other]) if own.record.name == other.record.name => Some(keys),
+            _ => None,
+        }
+    }
 }
 
 /// Whether a node may have selected data for which no other one stands in.

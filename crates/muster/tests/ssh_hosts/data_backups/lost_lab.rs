@@ -66,14 +66,28 @@ fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
     site.run("up --yes").success();
     let job = "timeout 200 sbatch --parsable --wait --output /dev/null --wrap true";
     site.on("a1", job);
-    let waiting = site.on("a1", "sbatch --parsable --begin now+1day --wrap true");
+    let array = site.on("a1", "sbatch --parsable --output /dev/null --array 1-3%1 --wrap 'sleep 1000'");
+    site.on("a1", &format!("until sacct -XnP -j {array} -o state | grep RUNNING; do sleep 1; done"));
+
+    // A run uses up the queue that it has copied before the dump, and never takes that of an earlier run.
     site.run("data backups run").success();
+    site.on("a1", "test ! -e /var/lib/slurm/jobs-before-dump");
+    site.run("data backups run slurm/accounting").success();
+    let waiting = site.on("a1", "sbatch --parsable --begin now+1day --wrap true");
+    site.run("data backups run slurm/jobs").success();
     site.on("a1", "sync");
 
+    // The first restore fails while it holds the jobs.
     lose_everything(&site, &["a1"]);
-    site.run("up --yes --restore *").success();
-    assert_eq!(site.on("a1", "squeue -h -o '%i %r'"), format!("{waiting} JobHeldAdmin"));
+    let squeue = r#"case "$*" in *--array*) exit 1 ;; esac; exec /usr/bin/squeue "$@""#;
+    site.on("a1", &format!("cd /usr/local/bin; echo '#!/bin/sh\n{squeue}' >squeue; chmod +x squeue"));
+    site.fails("up --yes --restore *", &["`load` has failed"]);
+    site.on("a1", "rm /usr/local/bin/squeue; test -e /var/lib/slurm/ids-of-restore");
+    site.on("a1", "slurm-state finish-restore 2>&1 | grep 'the restore would replace the jobs'");
+    site.run("up --yes").success();
+    assert_eq!(site.on("a1", &format!("squeue -h -j {waiting} -o %r")), "JobHeldAdmin");
     site.on("a1", job);
+    assert!(!site.on("a1", &format!("sacct -DXnP -j {array} -o state")).contains("CANCELLED"));
 
     // The head as a restore leaves it before the load: neither a reboot nor a person can start the controller.
     let (jobs, marker) = ("/var/lib/slurm/slurmctld/job_state", "/var/lib/muster-backup/to-load/slurm");
@@ -81,13 +95,21 @@ fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
     assert_eq!(site.on("a1", "systemctl start slurmctld 2>/dev/null || echo refused"), "refused");
     site.on("a1", &format!("mv /root/job_state {jobs}; rm -r {marker}; systemctl restart slurmctld"));
 
-    // And as it is left by a restore that was given up during the load.
+    // And as it is left by a restore that was given up during the load. The owner of the jobs has another id now.
+    site.on("a1", "echo 'user 0 2001' >/var/lib/slurm/ids-of-restore");
     let limit = "sacctmgr -i modify cluster lab set GrpJobs=0 GrpSubmitJobs=0";
     site.on("a1", &format!("echo '|' >/var/lib/slurm/limit-before-restore; {limit}"));
     let status_says = |text| site.run("status").stdout.contains(text).then_some(());
     wait_for("the fault in the status", PATIENCE, || status_says("Slurm accepts no jobs"));
     site.run("exec head-1 -- slurm-state finish-restore").success();
     site.on("a1", job);
+    assert_eq!(site.on("a1", "squeue -h"), "");
+
+    // Somebody has lifted the limits by hand, and jobs run again.
+    let running = site.on("a1", "sbatch --parsable --output /dev/null --wrap 'sleep 1000'");
+    site.on("a1", "until squeue -h -t R | grep .; do sleep 1; done; echo '|' >/var/lib/slurm/limit-before-restore");
+    site.run("exec head-1 -- slurm-state finish-restore").success();
+    assert_eq!(site.on("a1", "squeue -h -o '%i %T'"), format!("{running} RUNNING"));
     site.run("up --yes").success();
 }
 
