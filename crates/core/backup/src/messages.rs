@@ -98,6 +98,8 @@ pub enum Message {
         name: String,
         part: String,
     },
+    /// A restore has loaded its dumps, so its software may be stopped until the reloads run.
+    Loaded,
     /// The order has failed for this data, or else as a whole.
     Failed {
         key: Option<String>,

@@ -227,7 +227,7 @@ impl Caller<'_> {
                         let cause = OneLine(&self.redactor.cleaned(&fault.cause)).to_string();
                         failures.push(failure(member, key, Fault { cause, ..fault }));
                     }
-                    Message::Progress(_) | Message::Prepared { .. } | Message::Secret { .. } => {}
+                    Message::Progress(_) | Message::Prepared { .. } | Message::Secret { .. } | Message::Loaded => {}
                 }
             }
             if failures.len() == earlier {

@@ -118,6 +118,7 @@ impl Node<'_> {
             for restore in &restores {
                 restore.load(&mut journal)?;
             }
+            self.say(Message::Loaded);
         }
         if order.stage == RestoreStage::Load {
             for restore in &restores {

@@ -82,7 +82,9 @@ pub(super) async fn in_run(
                 let cause = key.map_or(fault.cause.clone(), |key| format!("{key}: {fault}"));
                 result = result.and(Err(Fault { cause, ..fault }));
             }
-            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } => others.push(message),
+            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } | Message::Loaded => {
+                others.push(message)
+            }
         }
     }
     (others, result)

@@ -50,9 +50,10 @@ impl NodeRestore {
         if keys.is_empty() { Ok(()) } else { order(node, &Order::AwaitRestore { keys }).await }
     }
 
-    pub(crate) async fn put_files(&self, node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    /// Returns whether the dumps are loaded too, because an earlier run had begun that.
+    pub(crate) async fn put_files(&self, node: &mut NodeRun<'_>) -> Result<bool, Stop> {
         let run = node.run;
-        let (Some(target), Some(desired)) = (run.desired_state.backup_target(), node.desired) else { return Ok(()) };
+        let (Some(target), Some(desired)) = (run.desired_state.backup_target(), node.desired) else { return Ok(false) };
         if needs_preparation(run.changes, node.name()) {
             prepare(run, &target, desired, Occasion::Restore).await?.map_err(|fault| failed(node, &fault))?;
         }
@@ -71,7 +72,8 @@ impl NodeRestore {
             );
             run.emitter.warn(Some(node.name()), message).await;
         }
-        result.map_err(|fault| failed(node, &fault))
+        result.map_err(|fault| failed(node, &fault))?;
+        Ok(messages.contains(&Message::Loaded))
     }
 
     pub(crate) async fn load(&self, node: &mut NodeRun<'_>) -> Result<(), Stop> {
