@@ -60,12 +60,17 @@ fn settings_that_would_do_harm_or_nothing_are_refused() {
 #[test]
 fn jobs_that_cannot_start_are_requeued_also_with_other_parameters_of_the_scheduler() {
     let sandbox = Sandbox::new(program!());
-    for (production, expected) in [(true, "nohold_on_prolog_fail,bf_continue"), (false, "bf_continue")] {
-        let vars = format!("vars:\n  production: {production}\n  extra_conf: SchedulerParameters=bf_continue\n");
+    for (production, parameters, expected) in [
+        (true, "bf_continue", "nohold_on_prolog_fail,bf_continue"),
+        (true, r"bf_continue,\\\ndefer", "nohold_on_prolog_fail,bf_continue,defer"),
+        (false, "bf_continue", "bf_continue"),
+    ] {
+        let vars = format!("vars:\n  production: {production}\n  extra_conf: \"SchedulerParameters={parameters}\"\n");
         sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &vars));
         let rendered =
             sandbox.muster(&["file", "render", "--node=head-1", "--any-address=10.0.0.1,10.0.0.1"]).success().stdout;
-        let last = rendered.rsplit("SchedulerParameters=").next().unwrap();
+        // Slurm joins a line that ends with a backslash to the next one.
+        let last = rendered.rsplit("SchedulerParameters=").next().unwrap().replace("\\\n", "");
         assert_eq!(last.lines().next(), Some(expected));
     }
 }
