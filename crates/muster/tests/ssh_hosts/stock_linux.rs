@@ -20,11 +20,11 @@ const PREPARE: &str = "sudo sh -ec '
     install -d -m 700 /etc/pki/rsyslog'
     stat -f -c %T /sys/fs/cgroup; wc -l </proc/swaps";
 /// Waits for the cgroups and the processes of the program to go, and otherwise fails with what is known about them.
-const NOTHING_IS_LEFT: &str = r#"left() { find /sys/fs/cgroup -name 'muster*' | grep . || pgrep -af '[m]uster-keeps'; }
+const NOTHING_IS_LEFT: &str = r"left() { find /sys/fs/cgroup -name 'muster*' | grep . || pgrep -af '[m]uster-keeps'; }
     for second in $(seq 180); do left >/dev/null || exit 0; sleep 1; done
     set +e; left; ps -eo pid,ppid,stat,cgroup:120,args | grep -v ' 0::/ '
     for manager in --user --system; do systemctl $manager status --all --full 'muster-*'; done
-    sudo journalctl -n 100; exit 1"#;
+    sudo journalctl -n 100; exit 1";
 const USE_300_MB: &str = "dd if=/dev/zero of=/dev/null bs=300M count=1";
 const LIMITED: &str = "cluster: limited\ngroups: { n: { size: { memory: 128M, cpus: 0.9 } } }";
 const WITH_SYSTEMD: &str = "cluster: units

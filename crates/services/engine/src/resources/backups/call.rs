@@ -83,7 +83,7 @@ pub(super) async fn in_run(
                 result = result.and(Err(Fault { cause, ..fault }));
             }
             Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } | Message::Loaded => {
-                others.push(message)
+                others.push(message);
             }
         }
     }
