@@ -100,3 +100,43 @@ pub fn unenforced(wanted: &[MachineBatch], cgroups: &Cgroups) -> impl Iterator<I
     let swap = wanted.iter().any(|batch| batch.size.memory.is_some()) && !cgroups.can_limit_swap();
     cpus.then(no_cpu_limit).into_iter().chain(swap.then(no_swap_limit))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_that_systemd_has_left_is_removed_unless_other_processes_are_in_it() {
+        let around = Cgroups::detect(&format!("scopes-{}", std::process::id())).unwrap();
+        let place = around.places("slice").into_iter().find(|(controller, _)| controller.is_none());
+        let Some((_, slice)) = place.filter(|_| around.create("slice").is_ok()) else {
+            muster_testkit::skipped("this user has no cgroups of version 2");
+            return;
+        };
+        let in_scope = |name: &str| {
+            let folder = slice.join(format!("muster-{name}-1.scope"));
+            let cgroups = Cgroups::from_kept(name, &format!("v2 {}", folder.display()));
+            cgroups.create("node").unwrap();
+            (cgroups, folder)
+        };
+        let sleeper = || Command::new("sleep").arg("600").spawn().unwrap();
+
+        let (cgroups, folder) = in_scope("killed");
+        let mut node = sleeper();
+        cgroups.add("node", node.id()).unwrap();
+        cgroups.remove_all().unwrap();
+        let is_left = folder.exists();
+
+        let (cgroups, folder) = in_scope("used");
+        let mut other = sleeper();
+        fs_err::create_dir(folder.join("other")).unwrap();
+        fs_err::write(folder.join("other/cgroup.procs"), other.id().to_string()).unwrap();
+        cgroups.remove_all().unwrap();
+        let other_has_ended = other.try_wait().unwrap().is_some();
+
+        around.remove_all().unwrap();
+        assert!(!node.wait().unwrap().success() && !other.wait().unwrap().success());
+        assert!(!is_left);
+        assert!(!other_has_ended);
+    }
+}

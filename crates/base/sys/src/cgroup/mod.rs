@@ -68,6 +68,12 @@ impl Hierarchy {
         matches!(self, Self::V2(_))
     }
 
+    /// The cgroup of our scope of systemd, if our folder is in one.
+    fn systemd_scope(&self) -> Option<&Path> {
+        let Self::V2(folder) = self else { return None };
+        scope::ours_above(folder.to_str()?).map(Path::new)
+    }
+
     fn has(&self, controller: &str) -> bool {
         match self {
             Self::V1 { controller: own, .. } => *own == controller,
@@ -122,8 +128,8 @@ impl Cgroups {
             Hierarchy::V1 { controller, mount } => format!("{controller} {}\n", mount.display()),
         };
         let lines = || self.hierarchies.iter().map(line).collect::<Vec<_>>().concat();
-        let is_in_scope = |hierarchy: &Hierarchy| matches!(hierarchy, Hierarchy::V2(folder) if scope::ours_above(&folder.to_string_lossy()).is_some());
-        self.hierarchies.iter().any(|hierarchy| !is_root_of_machine() || is_in_scope(hierarchy)).then(lines)
+        let is_below_top = |hierarchy: &Hierarchy| !is_root_of_machine() || hierarchy.systemd_scope().is_some();
+        self.hierarchies.iter().any(is_below_top).then(lines)
     }
 
     /// Detects the hierarchies that can enforce limits.
@@ -353,6 +359,10 @@ impl Cgroups {
     /// Kills all remaining processes of the scope and removes its cgroups, such as those of a supervisor that was killed and whose
     /// nodes may still be terminating.
     pub fn remove_all(&self) -> io::Result<()> {
+        let systemd_scope = self.hierarchies.iter().find_map(Hierarchy::systemd_scope);
+        if let Some(folder) = systemd_scope {
+            scope::remove_if_empty(folder);
+        }
         for (_, folder) in self.folders("") {
             for entry in fs_err::read_dir(&folder).into_iter().flatten() {
                 let entry = entry?;
@@ -368,6 +378,10 @@ impl Cgroups {
                 fs_err::remove_dir(top.join(COMMANDS)).ok();
                 fs_err::remove_dir(top).ok();
             }
+        }
+        // Its last process may have ended only now.
+        if let Some(folder) = systemd_scope {
+            scope::remove_if_empty(folder);
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ const UNIFIED: &str = "/sys/fs/cgroup";
 const HYBRID: &str = "/sys/fs/cgroup/unified";
 /// systemd answers the request before it has moved the process.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long systemd may take to notice that a scope is empty.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A service manager that can give this process a scope: the user's own, or for root that of the system.
 #[derive(Debug, Clone)]
@@ -132,6 +134,23 @@ pub fn ends_at_logout(user: &str) -> bool {
 pub(crate) fn ours_above(cgroup: &str) -> Option<&str> {
     let unit = unit_of(cgroup).filter(|unit| unit.starts_with(PREFIX) && unit.rsplit('.').next() == Some("scope"))?;
     Some(&cgroup[..cgroup.rfind(unit)? + unit.len()])
+}
+
+/// Waits until systemd has removed the cgroup of a scope without processes, and removes it if systemd does not.
+///
+/// systemd tries only once, and gives up if another process removes a cgroup below it at that moment. Removing it first is
+/// not safe either, since systemd reads there that the unit has ended.
+pub(crate) fn remove_if_empty(folder: &Path) {
+    let events = folder.join("cgroup.events");
+    let until = Instant::now() + REMOVAL_TIMEOUT;
+    while fs_err::read_to_string(&events).is_ok_and(|text| text.lines().any(|line| line == "populated 0")) {
+        if Instant::now() > until {
+            // Cgroups that the users of a node have created may be beyond the rights of this process.
+            super::remove_tree(folder).ok();
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
 }
 
 fn busctl(user_bus: Option<&Path>) -> Command {
