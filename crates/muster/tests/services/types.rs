@@ -162,6 +162,36 @@ fn the_parts_of_a_unit_stop_with_it_and_cannot_start_on_a_standby_node() {
         .success();
 }
 
+/// Delays the next call that asks for the state of the unit.
+const SLOW_SYSTEMCTL: &str = r#"#!/bin/sh
+case "$*" in "show "*ConsistsOf*" mail.service")
+  if mkdir /run/asked; then until test -e /run/answer; do sleep 0.1; done; fi
+esac
+exec /usr/bin/systemctl "$@""#;
+
+#[test]
+fn a_unit_can_start_again_if_its_service_is_removed_during_a_probe() {
+    require_nodes();
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
+    let group = format!(
+        r#"image: debian-12, files: {{ /etc/systemd/system/mail.service: "[Service]\nExecStart=sleep 9999\n",
+           /opt/systemctl: {{ content: {SLOW_SYSTEMCTL:?}, mode: '755' }} }}"#
+    );
+    lab.describe(&group, "services: { mail: { unit: mail } }");
+    lab.sandbox.start(&["up"]).wait_within(Duration::from_mins(15)).success();
+    lab.muster("service stop mail").success();
+    lab.shell("n-1", "ln -s /opt/systemctl /usr/local/sbin").success();
+    lab.until("n-1", "test -e /run/asked");
+    lab.describe(&group, "");
+    lab.muster("up --yes").success();
+    lab.shell("n-1", "touch /run/answer").success();
+    lab.until("n-1", "! grep -qs 'service-[w]atchdog' /proc/[0-9]*/cmdline");
+    lab.until(
+        "n-1",
+        "! test -e /etc/systemd/system/mail.service.d && systemctl start mail && systemctl is-active mail",
+    );
+}
+
 #[test]
 #[ignore = "soak services"]
 fn copies_are_reached_through_haproxy_and_dns_as_the_guide_says() {

@@ -125,8 +125,10 @@ impl Driver {
             if is_needed {
                 needed_at = now();
             }
-            // By then all promises have expired, so the next driver need not know them.
+            // By then all promises have expired, so the next driver need not know them. The last probe of a removed
+            // service may still be running, and its drop-ins are removed only when it has ended.
             if now() > needed_at + catalog.voters.promise_max_ms()
+                && !self.slots.values().any(Slot::is_busy)
                 && self.context.services.retire_driver(catalog.serial)
             {
                 return;

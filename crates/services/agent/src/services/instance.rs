@@ -228,11 +228,16 @@ async fn run_with_watchdog(
         io::Result::<Infallible>::ok(ordering.await);
         std::future::pending::<()>().await;
     };
-    tokio::select! {
+    let ended = tokio::select! {
         // Orders are of no use after the end.
-        ended = listening => ended.map(drop)?,
-        () = ordering => {}
+        ended = listening => ended.map(drop),
+        () = ordering => Ok(()),
+    };
+    if let Kind::Unit { name } = &job.program.kind {
+        let (services, unit) = (Arc::clone(&context.services), name.clone());
+        tokio::task::spawn_blocking(move || services.release_if_removed(&unit)).await.ok();
     }
+    ended?;
     Ok((reason.unwrap_or_else(|| "its watchdog was killed".to_owned()), is_clean))
 }
 

@@ -193,6 +193,20 @@ impl Services {
         Ok(())
     }
 
+    /// A watchdog that was started under an earlier catalog may have written the drop-ins of its unit again.
+    fn release_if_removed(&self, unit: &str) {
+        let catalog = || self.current.lock().catalog.as_ref().map(|(catalog, _)| Arc::clone(catalog));
+        let node = self.node.name.as_str();
+        // Checked first, so that a failover does not wait while a catalog is written.
+        if catalog().is_some_and(|catalog| unit::is_service(unit, &catalog, node)) {
+            return;
+        }
+        let _changing = self.changing.lock();
+        if let Some(catalog) = catalog() {
+            unit::release_others(&self.node.root, &catalog, node);
+        }
+    }
+
     fn keep_catalog(&self, signed: &str) -> io::Result<()> {
         let result = self.store.keep_catalog(signed);
         self.report(Problem::Catalog, result.as_ref().err().map(|error| format!("cannot store the catalog: {error}")));

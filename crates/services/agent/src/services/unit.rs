@@ -284,19 +284,21 @@ impl<'a> Unit<'a> {
     }
 }
 
+/// Whether a service that may run on this node has this unit.
+pub(super) fn is_service(unit: &str, catalog: &Catalog, node: &str) -> bool {
+    let mut own = catalog.services.values().filter(|service| service.allowed.contains(node));
+    own.any(|service| matches!(&service.definition.program.kind, Kind::Unit { name } if name == unit))
+}
+
 /// Removes our drop-ins from units that are no longer services of this node.
 pub(super) fn release_others(root: &Path, catalog: &Catalog, node: &str) {
-    let is_service = |unit: &str| {
-        let mut own = catalog.services.values().filter(|service| service.allowed.contains(node));
-        own.any(|service| matches!(&service.definition.program.kind, Kind::Unit { name } if name == unit))
-    };
     let list = |folder: PathBuf| fs_err::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let folders = [PERMANENT_UNITS, RUNTIME_UNITS].map(|folder| root.join(folder.trim_start_matches('/')));
     let mut is_changed = false;
     for folder in folders.into_iter().flat_map(list).filter(|folder| folder.extension() == Some("d".as_ref())) {
         for file in list(folder.clone()) {
             let name = file.file_name().and_then(|name| name.to_str()?.strip_prefix(DROP_IN)?.rsplit_once('-'));
-            if name.is_some_and(|(unit, _)| !is_service(unit)) {
+            if name.is_some_and(|(unit, _)| !is_service(unit, catalog, node)) {
                 is_changed |= fs_err::remove_file(file).is_ok();
                 // Fails if it has other files.
                 fs_err::remove_dir(&folder).ok();
