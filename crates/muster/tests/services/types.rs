@@ -177,19 +177,27 @@ fn a_unit_can_start_again_if_its_service_is_removed_during_a_probe() {
         r#"image: debian-12, files: {{ /etc/systemd/system/mail.service: "[Service]\nExecStart=sleep 9999\n",
            /opt/systemctl: {{ content: {SLOW_SYSTEMCTL:?}, mode: '755' }} }}"#
     );
-    lab.describe(&group, "services: { mail: { unit: mail } }");
-    lab.sandbox.start(&["up"]).wait_within(Duration::from_mins(15)).success();
-    lab.muster("service stop mail").success();
-    lab.shell("n-1", "ln -s /opt/systemctl /usr/local/sbin").success();
-    lab.until("n-1", "test -e /run/asked");
-    lab.describe(&group, "");
-    lab.muster("up --yes").success();
-    lab.shell("n-1", "touch /run/answer").success();
-    lab.until("n-1", "! grep -qs 'service-[w]atchdog' /proc/[0-9]*/cmdline");
-    lab.until(
-        "n-1",
-        "! test -e /etc/systemd/system/mail.service.d && systemctl start mail && systemctl is-active mail",
-    );
+    for restarts_agent in [false, true] {
+        lab.describe(&group, "services: { mail: { unit: mail } }");
+        lab.sandbox.start(&["up"]).wait_within(Duration::from_mins(15)).success();
+        lab.muster("service stop mail").success();
+        lab.shell("n-1", "ln -s /opt/systemctl /usr/local/sbin").success();
+        lab.until("n-1", "test -e /run/asked");
+        lab.describe(&group, "");
+        lab.muster("up --yes").success();
+        if restarts_agent {
+            let agent = lab.shell("n-1", "systemctl show -P MainPID muster-agent").success().stdout;
+            lab.shell("n-1", "systemctl restart --no-block muster-agent");
+            lab.until("n-1", &format!("! test -e /proc/{}", agent.trim()));
+        }
+        lab.shell("n-1", "touch /run/answer").success();
+        lab.until("n-1", "! grep -qs 'service-[w]atchdog' /proc/[0-9]*/cmdline");
+        lab.until(
+            "n-1",
+            "! test -e /etc/systemd/system/mail.service.d && systemctl start mail && systemctl is-active mail",
+        );
+        lab.shell("n-1", "systemctl stop mail; rm -r /usr/local/sbin/systemctl /run/asked /run/answer").success();
+    }
 }
 
 #[test]

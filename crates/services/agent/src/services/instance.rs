@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::commands::Job;
 use super::driver::{Context, RETRY_PAUSE};
+use super::unit;
 use super::watchdog::{Lease, Notice};
 use super::withdrawal::Withdrawal;
 use crate::exec::{Account, Process};
@@ -233,9 +234,11 @@ async fn run_with_watchdog(
         ended = listening => ended.map(drop),
         () = ordering => Ok(()),
     };
-    if let Kind::Unit { name } = &job.program.kind {
-        let (services, unit) = (Arc::clone(&context.services), name.clone());
-        tokio::task::spawn_blocking(move || services.release_if_removed(&unit)).await.ok();
+    if let Kind::Unit { name } = &job.program.kind
+        && context.services.catalog().is_some_and(|catalog| !unit::is_service(name, &catalog, &job.node))
+    {
+        let services = Arc::clone(&context.services);
+        tokio::task::spawn_blocking(move || services.release_units()).await.ok();
     }
     ended?;
     Ok((reason.unwrap_or_else(|| "its watchdog was killed".to_owned()), is_clean))

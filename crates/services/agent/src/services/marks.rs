@@ -50,6 +50,16 @@ pub(super) fn lock(job: &Job) -> Vec<File> {
     required.chain(own).map(FileLock::into_file).collect()
 }
 
+/// The services that have had a watchdog since the boot.
+pub(super) fn watched_services() -> Vec<String> {
+    let entries = fs_err::read_dir(FOLDER).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".lock")?.to_owned())).collect()
+}
+
+pub(super) fn wait_for_watchdog(service: &str) {
+    drop(open(service, "lock").map(|file| FileLock::acquire(file, LockMode::Shared)));
+}
+
 /// Orders stops that the agent does not order: after the end of a lease, or of the agent itself.
 pub(super) fn wait_for_dependents(job: &Job) {
     lock_within(&job.service, "required", job.dependents_ms);

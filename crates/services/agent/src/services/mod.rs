@@ -109,6 +109,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
             if let Err(error) = services.accept(Publication { catalog, secrets: None }).await {
                 tracing::error!(error = chain(&error), "cannot resume the services");
             }
+            services.release_units_of_orphans();
         });
     }
     parts.stop(shutdown::stop_services(Arc::clone(&services)));
@@ -193,17 +194,35 @@ impl Services {
         Ok(())
     }
 
-    /// A watchdog that was started under an earlier catalog may have written the drop-ins of its unit again.
-    fn release_if_removed(&self, unit: &str) {
-        let catalog = || self.current.lock().catalog.as_ref().map(|(catalog, _)| Arc::clone(catalog));
-        let node = self.node.name.as_str();
-        // Checked first, so that a failover does not wait while a catalog is written.
-        if catalog().is_some_and(|catalog| unit::is_service(unit, &catalog, node)) {
+    fn catalog(&self) -> Option<Arc<Catalog>> {
+        self.current.lock().catalog.as_ref().map(|(catalog, _)| Arc::clone(catalog))
+    }
+
+    /// Removes the drop-ins that a watchdog has written after the removal of its service.
+    fn release_units(&self) {
+        let (root, node) = (&self.node.root, self.node.name.as_str());
+        // Checked first, so that a move does not wait until a catalog has been applied.
+        if self.catalog().is_none_or(|catalog| unit::outdated_drop_ins(root, &catalog, node).is_empty()) {
             return;
         }
         let _changing = self.changing.lock();
-        if let Some(catalog) = catalog() {
-            unit::release_others(&self.node.root, &catalog, node);
+        if let Some(catalog) = self.catalog() {
+            unit::release_others(root, &catalog, node);
+        }
+    }
+
+    /// Does that after each watchdog of a removed service that an earlier agent has left.
+    fn release_units_of_orphans(self: &Arc<Self>) {
+        let Some(catalog) = self.catalog() else { return };
+        for service in marks::watched_services() {
+            let mut entries = catalog.entries_of(&service);
+            if !entries.any(|entry| catalog.services[entry].allowed.contains(self.node.name.as_str())) {
+                let (services, service) = (Arc::clone(self), service.clone());
+                std::thread::spawn(move || {
+                    marks::wait_for_watchdog(&service);
+                    services.release_units();
+                });
+            }
         }
     }
 

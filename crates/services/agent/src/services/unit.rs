@@ -290,19 +290,26 @@ pub(super) fn is_service(unit: &str, catalog: &Catalog, node: &str) -> bool {
     own.any(|service| matches!(&service.definition.program.kind, Kind::Unit { name } if name == unit))
 }
 
-/// Removes our drop-ins from units that are no longer services of this node.
-pub(super) fn release_others(root: &Path, catalog: &Catalog, node: &str) {
+/// Our drop-ins of units that are no longer services of this node.
+pub(super) fn outdated_drop_ins(root: &Path, catalog: &Catalog, node: &str) -> Vec<PathBuf> {
     let list = |folder: PathBuf| fs_err::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let folders = [PERMANENT_UNITS, RUNTIME_UNITS].map(|folder| root.join(folder.trim_start_matches('/')));
+    let is_outdated = |file: &PathBuf| {
+        let name = file.file_name().and_then(|name| name.to_str()?.strip_prefix(DROP_IN)?.rsplit_once('-'));
+        name.is_some_and(|(unit, _)| !is_service(unit, catalog, node))
+    };
+    let tops = [PERMANENT_UNITS, RUNTIME_UNITS].map(|folder| root.join(folder.trim_start_matches('/')));
+    let folders = tops.into_iter().flat_map(list).filter(|folder| folder.extension() == Some("d".as_ref()));
+    folders.flat_map(list).filter(is_outdated).collect()
+}
+
+/// Removes those drop-ins.
+pub(super) fn release_others(root: &Path, catalog: &Catalog, node: &str) {
     let mut is_changed = false;
-    for folder in folders.into_iter().flat_map(list).filter(|folder| folder.extension() == Some("d".as_ref())) {
-        for file in list(folder.clone()) {
-            let name = file.file_name().and_then(|name| name.to_str()?.strip_prefix(DROP_IN)?.rsplit_once('-'));
-            if name.is_some_and(|(unit, _)| !is_service(unit, catalog, node)) {
-                is_changed |= fs_err::remove_file(file).is_ok();
-                // Fails if it has other files.
-                fs_err::remove_dir(&folder).ok();
-            }
+    for file in outdated_drop_ins(root, catalog, node) {
+        is_changed |= fs_err::remove_file(&file).is_ok();
+        if let Some(folder) = file.parent() {
+            // Fails if it has other files.
+            fs_err::remove_dir(folder).ok();
         }
     }
     if is_changed && let Err(error) = systemctl(&["daemon-reload"]) {
