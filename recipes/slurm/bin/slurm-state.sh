@@ -147,15 +147,17 @@ save_accounting() {
   $dump save slurm_acct_db
   copy_lists "$MUSTER_BACKUP_FOLDER"
   installed_release > "$MUSTER_BACKUP_FOLDER/release"
+  # After a restore that was given up, the dump has limits of 0 in place of these.
+  [ ! -e "$limits_before_restore" ] || cp "$limits_before_restore" "$MUSTER_BACKUP_FOLDER/limits-before-restore"
 }
 
+# The early copy stays until the next dump, since the timer repeats this if the backup fails.
 save_jobs() {
   if [ -d "$early_copy/jobs" ]; then
-    mv "$early_copy/jobs" "$MUSTER_BACKUP_FOLDER"
+    cp -a "$early_copy/jobs" "$MUSTER_BACKUP_FOLDER"
   else
     copy_jobs "$MUSTER_BACKUP_FOLDER"
   fi
-  rm -rf $early_copies
 }
 
 verify_accounting() {
@@ -181,6 +183,7 @@ load_accounting() {
   require_release "$(cat "$MUSTER_BACKUP_FOLDER/release")"
   systemctl stop slurmctld slurmdbd
   $dump load
+  [ ! -e "$MUSTER_BACKUP_FOLDER/limits-before-restore" ] || cp "$MUSTER_BACKUP_FOLDER/limits-before-restore" "$limits_before_restore"
   skip_used_rows
   translate_ids
   forget_cluster_id
@@ -203,14 +206,29 @@ limit_jobs() {
     case $said in *"Nothing modified"*) ;; *) fail "$said" ;; esac
 }
 
+# Reads lines that begin with a job, its user and its group. Prints the jobs that would run under the id of another account.
+with_old_ids() {
+  awk -v users=" $(old_ids user | xargs) " -v groups=" $(old_ids group | xargs) " '
+    NF && (index(users, " " $2 " ") || index(groups, " " $3 " ")) { print $1 }'
+}
+
 # Cancels those that cannot be held, and those that would run under the id of another account.
 hold_jobs() {
   squeue -ha -t R,S,CF -o %i | xargs -r -n 1 scontrol requeuehold || true
   # This reports an error for the tasks of an array that have ended.
   squeue -ha -t PD -o %F | sort -u | xargs -r -n 100 scontrol hold || true
-  queue=$(squeue -ha --array -t PD,R,S,CF -o '%i %T %Q %U %G')
-  echo "$queue" | awk -v users=" $(old_ids user | xargs) " -v groups=" $(old_ids group | xargs) " '
-    NF && ($2 != "PENDING" || $3 != 0 || index(users, " " $4 " ") || index(groups, " " $5 " ")) { print $1 }' | xargs -r scancel
+  queue=$(squeue -ha --array -t PD,R,S,CF -o '%i %U %G %T %Q')
+  { echo "$queue" | with_old_ids; echo "$queue" | awk 'NF && ($4 != "PENDING" || $5 != 0) { print $1 }'; } | sort -u | xargs -r scancel
+}
+
+# The same after somebody has lifted the limit: newer jobs, and those that have started since, are left alone.
+hold_waiting_jobs() {
+  [ -e $restored_ids ] || return 0
+  queue=$(SLURM_TIME_FORMAT=%s squeue -ha --array -t PD,R,S,CF -o '%i %U %G %T %V')
+  restored=$(echo "$queue" | awk -v loaded="$(stat -c %Y $restored_ids)" 'NF && $5 < loaded')
+  echo "$restored" | awk '$4 == "PENDING" { print $1 }' | xargs -r -n 100 scontrol hold
+  echo "$restored" | with_old_ids | xargs -r scancel
+  echo "the limits were lifted already, so only the jobs of the backup that still wait are held"
 }
 
 # Jobs that only the accounting has would run or wait forever in it. The state 4 is CANCELLED.
@@ -245,9 +263,8 @@ load_jobs() {
 finish_restore() {
   [ -e "$limits_before_restore" ] || fail "no restore of the jobs is unfinished"
   slurm-start slurmctld
-  # If somebody has lifted the limit, the jobs that run are not those of the backup.
   running_max=$(sacctmgr -nP show cluster "$cluster" format=grpjobs)
-  if [ "$running_max" = 0 ]; then hold_jobs; fi
+  if [ "$running_max" = 0 ]; then hold_jobs; else hold_waiting_jobs; fi
   close_lost_jobs
   limit_jobs "$(cut -d '|' -f 1 "$limits_before_restore")" "$(cut -d '|' -f 2 "$limits_before_restore")"
   rm -f "$limits_before_restore" $restored_ids

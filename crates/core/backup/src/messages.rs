@@ -98,8 +98,8 @@ pub enum Message {
         name: String,
         part: String,
     },
-    /// A restore has loaded its dumps, so its software may be stopped until the reloads run.
-    Loaded,
+    /// This restore, or one that it replaces, has begun to load dumps, so its software may be unhealthy until it ends.
+    LoadHasBegun,
     /// The order has failed for this data, or else as a whole.
     Failed {
         key: Option<String>,

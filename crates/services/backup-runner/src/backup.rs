@@ -82,7 +82,9 @@ impl Node<'_> {
         let disks = self.require_disks(data, &manifest, occasion)?;
         if data.save.is_some() {
             let folder = self.scratch(&format!("saved/{key}"))?;
-            self.save(data, &folder)?;
+            // A repeated run of the timer skips the entries that are saved, and so continues the first one.
+            let run = occasion.unless_since.map_or_else(|| self.run.clone(), |due| due.as_second().to_string());
+            self.save(data, &folder, &run)?;
             manifest.saved = Some(resolved(&folder)?);
         }
         manifest.used_bytes = Some(used_bytes(manifest.paths.values().chain(&manifest.saved).chain(&disks))?);

@@ -78,11 +78,11 @@ fn with_descendants(process: &str) -> Vec<String> {
 }
 
 impl Node<'_> {
-    /// Runs `save` of the data.
-    pub(crate) fn save(&self, data: &Definition, folder: &Path) -> Result<(), Fault> {
+    /// Runs `save` of the data. `run` is the same for all entries that belong together.
+    pub(crate) fn save(&self, data: &Definition, folder: &Path, run: &str) -> Result<(), Fault> {
         self.progress(format!("running `save` of {}", data.key));
         let script = data.save.as_deref().unwrap_or("false");
-        let variables = [("MUSTER_BACKUP_FOLDER", folder), ("MUSTER_BACKUP_RUN", Path::new(&self.run))];
+        let variables = [("MUSTER_BACKUP_FOLDER", folder), ("MUSTER_BACKUP_RUN", Path::new(run))];
         let result = shell(script, &variables, Some(folder))?;
         result.map(drop).map_err(|reason| self.failure_of("save", &reason))
     }

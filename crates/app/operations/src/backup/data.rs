@@ -227,7 +227,10 @@ impl Caller<'_> {
                         let cause = OneLine(&self.redactor.cleaned(&fault.cause)).to_string();
                         failures.push(failure(member, key, Fault { cause, ..fault }));
                     }
-                    Message::Progress(_) | Message::Prepared { .. } | Message::Secret { .. } | Message::Loaded => {}
+                    Message::Progress(_)
+                    | Message::Prepared { .. }
+                    | Message::Secret { .. }
+                    | Message::LoadHasBegun => {}
                 }
             }
             if failures.len() == earlier {

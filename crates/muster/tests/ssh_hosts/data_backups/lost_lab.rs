@@ -2,7 +2,7 @@
 
 use muster_testkit::{PATIENCE, wait_for};
 
-use super::{PACKAGES, Site};
+use super::{PACKAGES, SCHEDULED, Site};
 use crate::lab::assert_says;
 use crate::systems;
 
@@ -69,9 +69,16 @@ fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
     let array = site.on("a1", "sbatch --parsable --output /dev/null --array 1-3%1 --wrap 'sleep 1000'");
     site.on("a1", &format!("until sacct -XnP -j {array} -o state | grep RUNNING; do sleep 1; done"));
 
-    // A run uses up the queue that it has copied before the dump, and never takes that of an earlier run.
-    site.run("data backups run").success();
-    site.on("a1", "test ! -e /var/lib/slurm/jobs-before-dump");
+    // The timer repeats a run that has saved only the accounting. Its queue must not be newer than that dump.
+    let restic = r#"case "$*" in *" backup "*saved/slurm/jobs) exit 1 ;; esac; exec /usr/bin/restic "$@""#;
+    site.on("a1", &format!("cd /usr/local/bin; echo '#!/bin/sh\n{restic}' >restic; chmod +x restic"));
+    site.on("a1", &format!("! {SCHEDULED} && rm /usr/local/bin/restic"));
+    site.on("a1", &format!("sbatch --hold --job-name latecomer --wrap true && {SCHEDULED}"));
+    let saved = "/var/lib/muster-backup/saved/slurm/jobs";
+    let dump = format!("dump --path {saved} latest {saved}/jobs/job_state | grep -aoE 'latecomer|wrap' | sort -u");
+    assert_eq!(site.restic("a1", "/data/backups/lab/head", &dump), "wrap");
+
+    // Any other run never takes the queue that an earlier one has copied.
     site.run("data backups run slurm/accounting").success();
     let waiting = site.on("a1", "sbatch --parsable --begin now+1day --wrap true");
     site.run("data backups run slurm/jobs").success();
@@ -82,6 +89,9 @@ fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
     let squeue = r#"case "$*" in *--array*) exit 1 ;; esac; exec /usr/bin/squeue "$@""#;
     site.on("a1", &format!("cd /usr/local/bin; echo '#!/bin/sh\n{squeue}' >squeue; chmod +x squeue"));
     site.fails("up --yes --restore *", &["`load` has failed"]);
+    // So does one that replaces it, which the checks of the new node must not stop before its load.
+    let all = "--restore-data slurm/shared-folders --restore-data slurm/accounting --restore-data slurm/jobs";
+    site.fails(&format!("up --yes --restore head-1 {all}"), &["`load` has failed"]);
     site.on("a1", "rm /usr/local/bin/squeue; test -e /var/lib/slurm/ids-of-restore");
     site.on("a1", "slurm-state finish-restore 2>&1 | grep 'the restore would replace the jobs'");
     site.run("up --yes").success();
@@ -101,15 +111,27 @@ fn a_head_that_computes_returns_and_loses_no_job_to_an_unfinished_restore() {
     site.on("a1", &format!("echo '|' >/var/lib/slurm/limit-before-restore; {limit}"));
     let status_says = |text| site.run("status").stdout.contains(text).then_some(());
     wait_for("the fault in the status", PATIENCE, || status_says("Slurm accepts no jobs"));
+    site.run("data backups run").success();
     site.run("exec head-1 -- slurm-state finish-restore").success();
     site.on("a1", job);
     assert_eq!(site.on("a1", "squeue -h"), "");
 
-    // Somebody has lifted the limits by hand, and jobs run again.
+    // The backup of that time does not bring the limits of 0 back.
+    site.run("up --yes --restore head-1 --restore-data slurm/accounting --restore-data slurm/jobs").success();
+    site.on("a1", &format!("{job} && squeue -h -o %F | xargs -r scancel"));
+
+    // Somebody has lifted the limits by hand, and jobs run again. Two jobs of the backup still wait; one has an old id.
+    let later = "sbatch --parsable --begin now+1day --wrap true";
+    let restored = site.on("a1", later);
+    site.on("a1", &format!("{later} --gid 65534; sleep 1; echo 'group 65534 2001' >/var/lib/slurm/ids-of-restore"));
     let running = site.on("a1", "sbatch --parsable --output /dev/null --wrap 'sleep 1000'");
+    let newer = site.on("a1", later);
     site.on("a1", "until squeue -h -t R | grep .; do sleep 1; done; echo '|' >/var/lib/slurm/limit-before-restore");
     site.run("exec head-1 -- slurm-state finish-restore").success();
-    assert_eq!(site.on("a1", "squeue -h -o '%i %T'"), format!("{running} RUNNING"));
+    assert_eq!(
+        site.on("a1", "squeue -h --sort i -o '%i %T %r'"),
+        format!("{restored} PENDING JobHeldAdmin {running} RUNNING None {newer} PENDING BeginTime")
+    );
     site.run("up --yes").success();
 }
 

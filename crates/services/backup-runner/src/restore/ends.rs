@@ -65,7 +65,7 @@ impl Node<'_> {
         }
         remove_all(&self.own("loading"))?;
         remove_all(&self.own(CHOSEN))?;
-        journal.has_begun_loading = false;
+        (journal.has_begun_loading, journal.follows_a_load) = (false, false);
         self.write(JOURNAL, &journal)?;
         Ok(self.update_report(|report| report.data.values_mut().for_each(|status| status.is_being_restored = false))?)
     }

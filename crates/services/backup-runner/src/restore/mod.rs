@@ -37,6 +37,9 @@ struct Journal {
     /// Ends the names of the folders for what was there.
     stamp: String,
     has_begun_loading: bool,
+    /// Whether an order that this one replaces had begun loading.
+    #[serde(default)]
+    follows_a_load: bool,
     data: BTreeMap<String, Progress>,
 }
 
@@ -82,6 +85,7 @@ impl Node<'_> {
             journal.data.retain(|_, progress| progress.phase != Phase::Done);
             journal.data.values_mut().for_each(|progress| progress.record.clear());
             let stamp = Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string();
+            journal.follows_a_load |= journal.has_begun_loading;
             journal = Journal { order: order.id.clone(), stamp, has_begun_loading: false, ..journal };
         }
 
@@ -118,7 +122,9 @@ impl Node<'_> {
             for restore in &restores {
                 restore.load(&mut journal)?;
             }
-            self.say(Message::Loaded);
+        }
+        if journal.has_begun_loading || journal.follows_a_load {
+            self.say(Message::LoadHasBegun);
         }
         if order.stage == RestoreStage::Load {
             for restore in &restores {
@@ -278,7 +284,7 @@ impl Restore<'_> {
         remove_all(&aside)?;
         create_private_dir(&aside)?;
         // Damaged data may be the reason for the restore.
-        if let Err(fault) = self.node.save(self.data, &aside) {
+        if let Err(fault) = self.node.save(self.data, &aside, &self.node.run) {
             remove_all(&aside)?;
             create_private_dir(&aside)?;
             self.copy_observed(&aside).map_err(|other| Fault {

@@ -89,19 +89,19 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let restore = NodeRestore::pending(node)?;
     Box::pin(presence::require_data(node, &rendered)).await?;
     Box::pin(gate::pass(node, &link, &rendered)).await?;
-    let mut is_loaded = false;
+    let mut load_has_begun = false;
     if let Some(restore) = &restore {
         // Its units must not start on empty places.
         node.tally.has_staged = true;
         Box::pin(restore.hold_units(node)).await?;
         Box::pin(apply(node, &link, &NodeRestore::without_units(&rendered), Reloads::IfChanged)).await?;
-        is_loaded = Box::pin(restore.put_files(node)).await?;
+        load_has_begun = Box::pin(restore.put_files(node)).await?;
     }
     let begun = Instant::now();
     apply(node, &link, &rendered, Reloads::IfChanged).await?;
     if let Some(restore) = &restore {
         // `load` needs running software. Afterwards, the checks may fail until the reloads have run.
-        if node.record.document_hash.is_none() && !is_loaded {
+        if node.record.document_hash.is_none() && !load_has_begun {
             checks::run_checks(node, &link, &rendered).await?;
         }
         Box::pin(restore.load(node)).await?;

@@ -82,7 +82,7 @@ pub(super) async fn in_run(
                 let cause = key.map_or(fault.cause.clone(), |key| format!("{key}: {fault}"));
                 result = result.and(Err(Fault { cause, ..fault }));
             }
-            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } | Message::Loaded => {
+            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } | Message::LoadHasBegun => {
                 others.push(message);
             }
         }

@@ -50,7 +50,7 @@ impl NodeRestore {
         if keys.is_empty() { Ok(()) } else { order(node, &Order::AwaitRestore { keys }).await }
     }
 
-    /// Returns whether the dumps are loaded too, because an earlier run had begun that.
+    /// Returns whether an earlier run had begun to load dumps.
     pub(crate) async fn put_files(&self, node: &mut NodeRun<'_>) -> Result<bool, Stop> {
         let run = node.run;
         let (Some(target), Some(desired)) = (run.desired_state.backup_target(), node.desired) else { return Ok(false) };
@@ -73,7 +73,7 @@ impl NodeRestore {
             run.emitter.warn(Some(node.name()), message).await;
         }
         result.map_err(|fault| failed(node, &fault))?;
-        Ok(messages.contains(&Message::Loaded))
+        Ok(messages.contains(&Message::LoadHasBegun))
     }
 
     pub(crate) async fn load(&self, node: &mut NodeRun<'_>) -> Result<(), Stop> {
