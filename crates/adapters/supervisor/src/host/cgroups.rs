@@ -111,7 +111,6 @@ mod tests {
         let place = around.places("slice").into_iter().find(|(controller, _)| controller.is_none());
         let Some((_, slice)) = place.filter(|_| around.create("slice").is_ok()) else {
             muster_testkit::skipped("this user has no cgroups of version 2");
-            return;
         };
         let in_scope = |name: &str| {
             let folder = slice.join(format!("muster-{name}-1.scope"));
