@@ -69,8 +69,9 @@ fn jobs_that_cannot_start_are_requeued_also_with_other_parameters_of_the_schedul
         sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &vars));
         let rendered =
             sandbox.muster(&["file", "render", "--node=head-1", "--any-address=10.0.0.1,10.0.0.1"]).success().stdout;
-        // Slurm joins a line that ends with a backslash to the next one.
-        let last = rendered.rsplit("SchedulerParameters=").next().unwrap().replace("\\\n", "");
+        // Slurm joins a line that ends with a backslash to the next one. The output indents the lines of files.
+        let lines: Vec<_> = rendered.rsplit("SchedulerParameters=").next().unwrap().lines().map(str::trim).collect();
+        let last = lines.join("\n").replace("\\\n", "");
         assert_eq!(last.lines().next(), Some(expected));
     }
 }
