@@ -221,7 +221,7 @@ hold_jobs() {
   { echo "$queue" | with_old_ids; echo "$queue" | awk 'NF && ($4 != "PENDING" || $5 != 0) { print $1 }'; } | sort -u | xargs -r scancel
 }
 
-# The same after somebody has lifted the limit: newer jobs, and those that have started since, are left alone.
+# After somebody has lifted the limit: holds the jobs of the backup that still wait, and cancels those with old ids.
 hold_waiting_jobs() {
   [ -e $restored_ids ] || return 0
   queue=$(SLURM_TIME_FORMAT=%s squeue -ha --array -t PD,R,S,CF -o '%i %U %G %T %V')

@@ -211,7 +211,7 @@ impl Services {
         }
     }
 
-    /// Does that after each watchdog of a removed service that an earlier agent has left.
+    /// A watchdog of a removed service can outlast the agent that started it. Removes its drop-ins when it has ended.
     fn release_units_of_orphans(self: &Arc<Self>) {
         let Some(catalog) = self.catalog() else { return };
         for service in marks::watched_services() {

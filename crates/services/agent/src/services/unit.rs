@@ -302,7 +302,7 @@ pub(super) fn outdated_drop_ins(root: &Path, catalog: &Catalog, node: &str) -> V
     folders.flat_map(list).filter(is_outdated).collect()
 }
 
-/// Removes those drop-ins.
+/// Removes our drop-ins from units that are no longer services of this node.
 pub(super) fn release_others(root: &Path, catalog: &Catalog, node: &str) {
     let mut is_changed = false;
     for file in outdated_drop_ins(root, catalog, node) {
