@@ -23,7 +23,7 @@ from muster._operation import Event, Operation
 from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
 from muster._tasks import Task, TaskResult, Tasks
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = [
     "Action",
     "BadFile",
