@@ -20,8 +20,8 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::logins;
+use muster_cluster::migrations;
 use muster_cluster::state::lock_wait::LockWait;
-use muster_cluster::state::migration;
 use muster_console::context::CommandContext;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::{Log, start_log, with_runtime};
@@ -91,20 +91,10 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         {
             return Ok(status);
         }
-        let old_state = migration::pending_copy(&context.paths).ok().flatten();
-        if execution.order.is_some() && matches!(execution.route, Route::Change(_)) {
-            // It may change documents without taking a lease.
-            muster_cluster::state::format::convert(&context.paths, &*context.reporter)?;
-        }
         let work = async || run_when_unlocked(command, context).await;
         let result = Box::pin(audit::recorded(execution.order, context, work)).await;
-        // Any use of such a state converts it.
-        if let Some(copy) = old_state.filter(|_| matches!(migration::pending_copy(&context.paths), Ok(None))) {
-            let copy = copy.display();
-            context
-                .reporter
-                .warning(&format!("the state was converted, and 0.2 can no longer use it; a copy is in {copy}"));
-        }
+        // A command that uses only documents has not told the user yet.
+        migrations::announce(context);
         if matches!(execution.route, Route::Change(_) | Route::Look(Permission::Admin))
             && let Err(failure) = Box::pin(logins::withdraw_unused(context)).await
         {

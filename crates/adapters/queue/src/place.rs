@@ -16,7 +16,7 @@ pub const QUEUE: Schema = Schema {
     application_id: 0x4d75_5471,
     sqlite: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
     postgres: &[include_str!("../schema/postgres-1.sql")],
-    deferred: 0,
+    is_migrated_on_request: false,
     tables: &[
         Table {
             name: "task",
@@ -39,8 +39,14 @@ pub const QUEUE: Schema = Schema {
 };
 
 /// Output has a lock of its own, so that uploads do not wait for the queue. Its table is created with those of the queue.
-pub(crate) const OUTPUT: Schema =
-    Schema { lock: Lock::Output, application_id: 0, sqlite: &[], postgres: &[], deferred: 0, tables: &[] };
+pub(crate) const OUTPUT: Schema = Schema {
+    lock: Lock::Output,
+    application_id: 0,
+    sqlite: &[],
+    postgres: &[],
+    is_migrated_on_request: false,
+    tables: &[],
+};
 
 #[derive(Clone)]
 pub enum Place {

@@ -198,7 +198,7 @@ fn unreleased(connection: &Connection) -> Result<Vec<Held>, Fault> {
 }
 
 fn write(connection: &Connection, held: Held) -> Result<Lease, Fault> {
-    let sql = "INSERT INTO lease (cluster, generation, holder, format) VALUES (?1, ?2, ?3, 4)
+    let sql = "INSERT INTO lease (cluster, generation, holder, format) VALUES (?1, ?2, ?3, 5)
                ON CONFLICT (cluster) DO UPDATE
                SET generation = excluded.generation, holder = excluded.holder, format = excluded.format";
     let (text, lease) = (serde_json::to_string(&held)?, held.lease);

@@ -10,7 +10,7 @@ mod documents;
 pub mod encrypted_file;
 mod error;
 mod lease;
-mod old_format;
+pub mod migrations;
 mod rows;
 mod schema;
 mod store;
@@ -20,7 +20,6 @@ pub use backup::{KeptFile, add_queue, back_up, extract_queue, has_queue, kept_fi
 pub use change_watch::CommitWatcher;
 pub use documents::{SqlDocuments, documents};
 pub use lease::{held_leases, release_own_leases, release_own_leases_in_file, skip_generations};
-pub use old_format::leases_of_old_format;
 pub use schema::{DOCUMENTS, DOCUMENTS_FILE, RECORDS};
 pub use store::{Clock, SqlStore};
 

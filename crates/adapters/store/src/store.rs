@@ -27,10 +27,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 #[derive(Clone)]
 pub struct SqlStore {
     shared: Arc<Shared>,
-    conversion: Option<Arc<Conversion>>,
 }
-
-type Conversion = dyn Fn() -> Result<(), StoreError> + Send + Sync;
 
 struct Shared {
     documents: Documents,
@@ -67,13 +64,7 @@ impl SqlStore {
             .spawn(move || worker::work(&connection, waiting, &counter))
             .map_err(|source| StoreError::Io { operation: "start a thread", source: Box::new(source) })?;
         let shared = Shared { documents, clock, requests: Some(requests), thread: Some(thread), transactions };
-        Ok(Self { shared: Arc::new(shared), conversion: None })
-    }
-
-    /// A state of version 0.3 can be read as it is, but gives out no lease. `convert` is called before each lease is taken.
-    #[must_use]
-    pub fn with_conversion(self, convert: impl Fn() -> Result<(), StoreError> + Send + Sync + 'static) -> Self {
-        Self { conversion: Some(Arc::new(convert)), ..self }
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// The number of transactions so far; writes that waited at the same time share one.
@@ -242,9 +233,6 @@ impl Store for SqlStore {
     }
 
     async fn acquire(&self, cluster: &ClusterName, holder: &LeaseHolder, ttl_ms: u64) -> Result<Lease, StoreError> {
-        if let Some(convert) = &self.conversion {
-            convert()?;
-        }
         let (cluster, holder, clock) = (cluster.clone(), holder.clone(), Arc::clone(&self.shared.clock));
         self.write("take a lease", move |connection| lease::acquire(connection, &cluster, holder, ttl_ms, clock()))
             .await

@@ -1,13 +1,10 @@
 //! Writes the audit log of everything that is not a run of `up` or the like: commands on nodes, events, changes of
 //! operators, tasks.
 //!
-//! Each entry is a document, named by its time, and outlives its cluster. A log file of an older version is one document with
-//! many lines.
+//! Each entry is a document, named by its time, and outlives its cluster.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use muster_api::sentences;
 use muster_app::error::Failure;
 use muster_app::exit::{ExitStatus, HasStatus};
 use muster_engine::Redactor;
@@ -22,9 +19,9 @@ use serde::{Deserialize, Serialize};
 use crate::agents::rotation::holders;
 use crate::context::Context;
 
-const ORDERS: &str = "audit/orders";
+pub(crate) const ORDERS: &str = "audit/orders";
 /// A separate log: thousands of tasks may be submitted in a minute, and must not push other entries out.
-const TASKS: &str = "audit/tasks";
+pub(crate) const TASKS: &str = "audit/tasks";
 /// Each log keeps this many entries.
 const ENTRIES_KEPT: u32 = 100_000;
 /// Counting the entries takes milliseconds, so only one write in so many does it. A prime, since commands write in patterns.
@@ -76,17 +73,6 @@ impl Action {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Line {
-    Began(Action),
-    /// Only in the files of older versions.
-    Ended {
-        id: String,
-        exit: u8,
-    },
-}
-
 /// What to log about a command.
 #[derive(Default)]
 pub struct AuditedCommand {
@@ -114,7 +100,7 @@ pub async fn record<T: HasStatus>(
         context.reporter.warning(&format!("the audit log could not be written: {}", failure.message()));
     };
     if let Some(cluster) = &cluster {
-        holders::note_user(cluster, context).await;
+        holders::note_user(cluster, context);
     }
     let begun = OpenAction::write(context, cluster, order).inspect_err(warn).ok();
     let result = work().await;
@@ -123,16 +109,6 @@ pub async fn record<T: HasStatus>(
         begun.end(status).unwrap_or_else(|failure| warn(&failure));
     }
     result
-}
-
-/// The same for a change of CAs, operators or access, which belongs to no cluster and so takes no lease.
-pub async fn record_change<T: HasStatus>(
-    context: &Context,
-    action: String,
-    work: impl AsyncFnOnce() -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    crate::state::format::convert(&context.paths, &*context.reporter)?;
-    record(context, None, action.into(), work).await
 }
 
 /// A logged action that has not ended yet.
@@ -193,25 +169,13 @@ impl OpenAction {
     }
 }
 
-/// Reads all entries, oldest first; orders to the task queue only if `tasks` is set. Skips lines that were cut off by a
-/// crash.
+/// Reads all entries, oldest first; orders to the task queue only if `tasks` is set. Skips damaged entries.
 pub fn all(context: &Context, tasks: bool) -> Result<Vec<Action>, Failure> {
-    let mut begun = BTreeMap::new();
-    let mut exits = BTreeMap::new();
+    crate::migrations::run(context)?;
+    let mut actions: Vec<Action> = Vec::new();
     for log in std::iter::once(ORDERS).chain(tasks.then_some(TASKS)) {
-        let documents = context.documents().at(log).list()?;
-        for line in documents.iter().flat_map(|found| found.content.split(|byte| *byte == b'\n')) {
-            match serde_json::from_slice(line) {
-                Ok(Line::Began(action)) => drop(begun.insert(action.id.clone(), action)),
-                Ok(Line::Ended { id, exit }) => drop(exits.insert(id, exit)),
-                Err(_) => {}
-            }
-        }
-    }
-    let with_exit = |action: Action| Action { exit: exits.get(&action.id).copied().or(action.exit), ..action };
-    let mut actions: Vec<Action> = begun.into_values().map(with_exit).collect();
-    for action in actions.iter_mut().filter(|action| action.title.is_empty()) {
-        sentences::audited_action(&action.order).clone_into(&mut action.title);
+        let log = context.documents().at(log);
+        actions.extend(log.list()?.iter().filter_map(|entry| log.parse(entry).ok()));
     }
     actions.sort_by_key(|action| action.at);
     Ok(actions)

@@ -15,9 +15,10 @@ use muster_store::{Documents, Store};
 use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Timestamp};
 
+use crate::migrations;
 use crate::registry::Registry;
+use crate::state::backend;
 use crate::state::lock_wait::LockWait;
-use crate::state::{backend, migration};
 
 #[derive(Clone)]
 pub struct Context {
@@ -64,7 +65,7 @@ impl Context {
     pub fn new(registry: Registry, reporter: Arc<dyn Reporter>, cluster: Option<String>) -> Result<Self, Failure> {
         let (local_commands, reach, caller) = (LocalCommands::from_environment(), reach(), std::env::var(CALLER).ok());
         let paths = Paths::from_environment()?;
-        let documents = migration::documents(&paths);
+        let documents = migrations::documents(&paths);
         Ok(Self {
             registry,
             reporter,
@@ -138,14 +139,16 @@ impl Context {
         Ok(self.shared()?.map_or_else(|| Place::Folder(self.paths.tasks()), Place::Server))
     }
 
+    /// The first call converts a state of an earlier format.
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
-        let (paths, reporter) = (self.paths.clone(), Arc::clone(&self.reporter));
-        let convert = move || crate::state::format::convert(&paths, &*reporter);
+        migrations::run(self)?;
+        if let Some(copy) = migrations::preview::records_file()? {
+            return Ok(Arc::new(SqlStore::open(&copy)?));
+        }
         if let Some(server) = self.shared()? {
-            return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?.with_conversion(convert)));
+            return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?));
         }
         muster_stdx::create_private_dir(&self.paths.state)?;
-        migration::run(&self.paths)?;
-        Ok(Arc::new(SqlStore::open(&self.paths.database())?.with_conversion(convert)))
+        Ok(Arc::new(SqlStore::open(&self.paths.database())?))
     }
 }

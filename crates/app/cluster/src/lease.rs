@@ -25,7 +25,7 @@ pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> 
         (result, _) => result?,
     }
 
-    holders::note_user(cluster, context).await;
+    holders::note_user(cluster, context);
 
     // From now on, a database that goes back in time also loses the lease.
     check_database(context).await

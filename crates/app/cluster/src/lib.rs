@@ -14,6 +14,7 @@ pub mod health;
 pub mod hosts;
 pub mod hosts_file;
 pub mod lease;
+pub mod migrations;
 pub mod open;
 pub mod registry;
 pub mod remove;

@@ -142,6 +142,7 @@ impl Context {
     pub async fn look_at(&self, compiled: &mut Compiled) -> Result<Opened, Failure> {
         let name = compiled.spec.name.value.clone();
         let store = self.store()?;
+        crate::migrations::steps::require_converted(&name, self)?;
         let record = store.cluster(&name).await?;
         compiled.keep_recorded(&record.as_ref().map(|record| record.reading.clone()).unwrap_or_default());
         let pki = self.pki(&name);

@@ -7,15 +7,13 @@ use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::backups::stores_backups;
-use muster_pki::named::Authorities;
 use muster_provider::Tags;
 use muster_types::ClusterName;
 
 use crate::context::Context;
 use crate::hosts_file;
+use crate::migrations::former_state;
 use crate::open::{Opened, holder};
-use crate::state::backup::file::queue_file;
-use crate::state::{format, migration};
 
 pub(crate) const BACKUPS_REMEDY: &str =
     "copy them to another place, or do without them, and remove the cluster with `muster down --delete-backups`";
@@ -82,14 +80,10 @@ pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
 
 /// Deletes the documents and the folder last: `down` can be run again as long as they exist.
 pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    remove_folder(&context.paths.state.join(migration::COPY).join("clusters").join(name.as_str()))?;
+    former_state::forget(name, context)?;
     context.documents_of(name).clear()?;
     remove_folder(&context.paths.cluster(name))?;
-    let former_state = context.paths.state.join(format::COPY);
-    if former_state.exists() && is_unused(context)? {
-        remove_folder(&former_state)?;
-        context.reporter.notice(&format!("{} was deleted, since nothing is left in the state", former_state.display()));
-    }
+    former_state::remove_if_unused(context)?;
     if let Err(error) = hosts_file::forget(name) {
         let hint = format!("remove its lines from {}: `sudo muster node addresses --forget {name}`", hosts_file::FILE);
         context.reporter.problem(&error.to_string(), &hint);
@@ -100,17 +94,9 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the state has no cluster, CA, operator or task.
-fn is_unused(context: &Context) -> Result<bool, Failure> {
-    Ok(context.documents().at("clusters").is_empty()?
-        && context.documents().at("controller").is_empty()?
-        && Authorities::new(&context.documents()).names()?.is_empty()
-        && !queue_file(&context.paths).exists())
-}
-
 /// Removes a folder with everything in it. A process that has just opened the cluster may write into it meanwhile, so this is
 /// repeated if something is left.
-fn remove_folder(folder: &Path) -> io::Result<()> {
+pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
     for _ in 1..REMOVALS_MAX {
         match fs_err::remove_dir_all(folder) {
             Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}

@@ -124,7 +124,7 @@ impl ErrorCode {
 
     fn of_store(error: &StoreError) -> Self {
         match error {
-            StoreError::Leased { .. } | StoreError::UsedByOlder { .. } => Self::Locked,
+            StoreError::Leased { .. } | StoreError::InUse { .. } => Self::Locked,
             StoreError::Fenced { .. } => Self::LeaseLost,
             StoreError::Newer { .. } => Self::StateTooNew,
             StoreError::Unavailable { .. } => Self::StateUnavailable,

@@ -163,7 +163,7 @@ impl From<&muster_engine::EngineError> for Failure {
 impl From<muster_store::StoreError> for Failure {
     fn from(error: muster_store::StoreError) -> Self {
         let (hint, status) = match error {
-            muster_store::StoreError::UsedByOlder { .. } => (muster_store::StoreError::OLDER_HINT, ExitStatus::LOCKED),
+            muster_store::StoreError::InUse { .. } => (muster_store::StoreError::IN_USE_HINT, ExitStatus::LOCKED),
             muster_store::StoreError::Leased { .. } => ("wait until that command has ended", ExitStatus::LOCKED),
             muster_store::StoreError::Newer { .. } => ("use the newer version of muster", ExitStatus::FAILED),
             muster_store::StoreError::Unavailable { .. } => ("", ExitStatus::UNREACHABLE),

@@ -8,7 +8,6 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use muster_api::sentences;
 use muster_app::env::ERROR_DOCUMENT;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -84,11 +83,10 @@ impl NodeReader for Program {
 
 /// The message of the failure that a relay has reported on stderr.
 fn reported_failure(stderr: &str) -> Option<String> {
-    let reported = stderr.lines().find_map(|line| match serde_json::from_str(line) {
+    stderr.lines().find_map(|line| match serde_json::from_str(line) {
         Ok(Expansion::Error { error }) => Some(error.message),
         _ => None,
-    });
-    reported.or_else(|| sentences::printed_error(stderr).map(str::to_owned))
+    })
 }
 
 fn reason(stderr: &str) -> String {

@@ -34,7 +34,7 @@ impl Connection {
         Self(Backend::Postgres(Client::new(server, lock)))
     }
 
-    /// The version of the tables, if migrations are still [deferred](Schema::deferred).
+    /// The version of the tables, if they [wait for a migration](Schema::is_migrated_on_request).
     pub fn earlier_version(&self, schema: &Schema) -> Result<Option<usize>, Error> {
         let (applied, all) = match &self.0 {
             Backend::Sqlite { file, .. } => (sqlite::version_of(file)?.0 as usize, schema.sqlite),
@@ -43,11 +43,12 @@ impl Connection {
         Ok((applied < all.len()).then_some(applied))
     }
 
-    /// Applies the deferred migrations, unless `check` fails. Nobody else writes between the two. Returns whether there were any.
-    pub fn finish_migration(
+    /// Applies the missing migrations, unless `prepare` fails, which gets the version of the tables. Nobody else writes between the
+    /// two. Returns whether there were any.
+    pub fn migrate(
         &self,
         schema: &Schema,
-        check: impl FnOnce() -> Result<(), StoreError>,
+        prepare: impl FnOnce(usize) -> Result<(), StoreError>,
     ) -> Result<bool, StoreError> {
         if self.earlier_version(schema)?.is_none() {
             return Ok(false);
@@ -57,17 +58,24 @@ impl Connection {
         let migrate = || -> Result<bool, StoreError> {
             // Another process may have been faster.
             let Some(applied) = self.earlier_version(schema)? else { return Ok(false) };
-            check()?;
-            match &self.0 {
-                Backend::Sqlite { file, .. } => sqlite::apply_migrations(file, schema, applied).map_err(Error::from)?,
-                Backend::Postgres(client) => migrations::apply(client, schema.lock, schema.postgres, applied)?,
-            }
+            prepare(applied)?;
+            self.apply_migrations(schema)?;
             self.commit()?;
             Ok(true)
         };
         let result = migrate();
         self.rollback();
         result
+    }
+
+    /// Needs an exclusive transaction. Returns whether any migration was missing.
+    pub fn apply_migrations(&self, schema: &Schema) -> Result<bool, Error> {
+        let Some(applied) = self.earlier_version(schema)? else { return Ok(false) };
+        match &self.0 {
+            Backend::Sqlite { file, .. } => sqlite::apply_migrations(file, schema, applied)?,
+            Backend::Postgres(client) => migrations::apply(client, schema.lock, schema.postgres, applied)?,
+        }
+        Ok(true)
     }
 
     /// For what only `SQLite` has.

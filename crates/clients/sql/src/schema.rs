@@ -10,9 +10,9 @@ pub struct Schema {
     pub application_id: i32,
     pub sqlite: &'static [&'static str],
     pub postgres: &'static [&'static str],
-    /// The number of migrations at the end of both lists without which the tables can be read. If only these are missing, they
-    /// wait for [`Connection::finish_migration`], so that reading does not lock out the previous version.
-    pub deferred: usize,
+    /// Whether opening leaves existing tables of an earlier version as they are, until [`Connection::migrate`] is called. The
+    /// caller can then save a backup first.
+    pub is_migrated_on_request: bool,
     /// The tables that both systems have.
     pub tables: &'static [Table],
 }
@@ -39,6 +39,11 @@ impl Lock {
 }
 
 impl Schema {
+    /// Whether tables with `applied` of the `known` migrations are opened as they are.
+    pub(crate) fn is_left_as_it_is(&self, applied: usize, known: usize) -> bool {
+        applied == known || (self.is_migrated_on_request && (1..known).contains(&applied))
+    }
+
     /// Replaces the rows of all tables. Both connections must be in a transaction.
     pub fn copy(&self, from: &Connection, to: &Connection) -> Result<(), Error> {
         for Table { name, columns } in self.tables {

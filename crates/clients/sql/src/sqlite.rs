@@ -132,8 +132,7 @@ fn migrate(mut connection: Connection, path: &Path, schema: &Schema) -> Result<C
     let sql = |source| open_error(path, Cause::of(source));
     // The usual case only reads: a command that only reads must not wait for one that writes.
     let (version, application) = version_of(&connection).map_err(sql)?;
-    let is_readable = version <= known && version as usize + schema.deferred >= schema.sqlite.len();
-    if is_readable && application == schema.application_id {
+    if schema.is_left_as_it_is(version as usize, schema.sqlite.len()) && application == schema.application_id {
         return Ok(connection);
     }
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sql)?;

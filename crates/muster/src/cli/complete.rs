@@ -175,14 +175,14 @@ fn offered(before: &str, typed: &str, mut names: Vec<String>) -> Vec<CompletionC
     names.into_iter().map(|name| CompletionCandidate::new(format!("{before}{name}"))).collect()
 }
 
-/// Returns nothing if there is no state yet, or if it cannot be read: completion creates no files and prints no errors.
+/// Returns nothing if there is no state yet, or if it cannot be read: completion changes no files and prints no errors.
 fn look<F>(names: impl FnOnce(CommandContext) -> F) -> Vec<String>
 where
     F: Future<Output = Result<Vec<String>, Failure>>,
 {
     let cluster = std::env::var("MUSTER_CLUSTER").ok();
     let Ok(context) = CommandContext::new(REGISTRY, Printer::new(Format::Text), cluster) else { return Vec::new() };
-    if !context.has_state() {
+    if !context.has_state() || !matches!(muster_cluster::migrations::pending_backup(&context.paths), Ok(None)) {
         return Vec::new();
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -136,7 +136,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         Command::Rm { name } => format!("removed the operator {name}"),
         Command::Ls => return carry_out(args.command, context),
     };
-    audit::record_change(context, action, async || carry_out(args.command, context)).await
+    audit::record(context, None, action.into(), async || carry_out(args.command, context)).await
 }
 
 fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, Failure> {

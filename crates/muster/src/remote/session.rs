@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use muster_api::sentences::{Prompt, unknown_command_line};
+use muster_api::sentences::Prompt;
 use muster_api::{ExecExit, Frame, FrameKind};
 use muster_app::error::Failure;
 use muster_app::exit::{CODE_BROKEN_PIPE, ExitStatus};
@@ -50,15 +50,7 @@ pub(super) async fn follow(
     let exit = exit?;
     if let Some(error) = &exit.error {
         let status = ExitStatus(u8::try_from(exit.code).unwrap_or(1));
-        return Err(match unknown_command_line(&exit) {
-            Some(reason) => Failure::usage(
-                format!(
-                    "the controller has another version of Muster, which does not know this command line: {reason}"
-                ),
-                "start `muster serve` again with this version; until then, use the spelling of its version",
-            ),
-            None => Failure::new(error, "", status),
-        });
+        return Err(Failure::new(error, "", status));
     }
     Ok(ExitStatus(u8::try_from(exit.code).unwrap_or(u8::MAX)))
 }

@@ -1,6 +1,6 @@
 //! The codes of failures on the command line, and the facts that earlier versions gave only as sentences.
 
-use muster_api::{Condition, EventBody, Frame, FrameKind, OrderingProcess, sentences};
+use muster_api::{EventBody, Frame, FrameKind, OrderingProcess, sentences};
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_client::operation::OperationError;
@@ -71,30 +71,19 @@ fn an_order_names_its_process_in_a_field_or_in_the_words_of_an_earlier_version()
 }
 
 #[test]
-fn stored_conditions_and_warnings_of_earlier_versions_are_understood() {
-    let checks = |cause: &str| {
-        let stored = json!({ "kind": "node", "name": "db-1", "state": "failed", "cause": cause, "remedy": "" });
-        let mut condition: Condition = serde_json::from_value(stored).unwrap();
-        sentences::add_failing_checks(&mut condition);
-        condition.failing_checks
-    };
-    assert_eq!(checks("a health check fails: port 80: refused"), ["port 80: refused"]);
-    assert!(checks("its machine has failed").is_empty());
-
+fn the_warning_of_an_agent_names_the_file_that_a_command_has_changed() {
     let warning = "write_files[/etc/a]: a command has changed the result of this step; the change is kept";
     assert_eq!(sentences::file_changed_by_command(warning), Some("/etc/a"));
     assert_eq!(sentences::file_changed_by_command(&sentences::changed_by_command("users[ada]")), None);
 }
 
 #[test]
-fn the_formats_of_released_controllers_and_hosts_are_understood() {
+fn prompts_and_the_output_of_stored_removal_scripts_are_understood() {
     let prompt = |text: &'static str| sentences::Prompt::of(&Frame::new(FrameKind::Stderr, text));
     assert_eq!(prompt("Remove it? [y/N] "), Some(sentences::Prompt::YesOrNo));
     assert_eq!(prompt("Password (input is hidden): "), Some(sentences::Prompt::Hidden));
     assert_eq!(prompt("Remove it? [y/N] y"), None);
-    assert_eq!(sentences::printed_error("warning: late\nerror: no such node\n"), Some("no such node"));
-    assert_eq!(sentences::audited_action("exec web-1: echo a: b"), "exec web-1");
-    assert_eq!(sentences::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
+    assert_eq!(muster_api::migrations::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
 }
 
 #[test]

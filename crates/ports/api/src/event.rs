@@ -152,9 +152,9 @@ pub struct OrderingProcess {
 }
 
 impl EventBody {
-    /// The process of an event `ordered` of any version.
+    /// The process of an event `ordered`.
     pub fn ordering_process(&self) -> Option<OrderingProcess> {
         let Self::Ordered { by, process, .. } = self else { return None };
-        process.clone().or_else(|| crate::sentences::ordering_process(by))
+        process.clone().or_else(|| crate::migrations::ordering_process(by))
     }
 }

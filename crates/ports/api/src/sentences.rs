@@ -1,9 +1,8 @@
-//! Reads the facts that released programs and stored events give only as a sentence. These words are a format: they
-//! stay as they are when messages are reworded.
+//! Writes and reads the facts that travel within a sentence. These words are a format: they stay as they are when messages are reworded.
 
 use std::fmt::Display;
 
-use crate::{Condition, ExecExit, Frame, OrderingProcess};
+use crate::Frame;
 
 const CHANGED_BY_COMMAND: &str = ": a command has changed ";
 
@@ -18,46 +17,7 @@ pub fn file_changed_by_command(warning: &str) -> Option<&str> {
     step.strip_prefix("write_files[")?.strip_suffix(']')
 }
 
-/// Whether an older agent has missed the command that followed the request.
-pub fn has_missed_command(exit: &ExecExit) -> bool {
-    exit.error.as_deref() == Some("no command was given")
-}
-
-/// Fills in `failing_checks` of a condition that a version before 0.4.0 has stored.
-pub fn add_failing_checks(condition: &mut Condition) {
-    if condition.failing_checks.is_empty() {
-        condition.failing_checks.extend(condition.cause.strip_prefix("a health check fails: ").map(str::to_owned));
-    }
-}
-
-/// Reads `by` of an event `ordered` that a version before 0.4.0 has stored.
-pub(crate) fn ordering_process(by: &str) -> Option<OrderingProcess> {
-    let (pid, rest) = by.strip_prefix("process ")?.split_once(' ')?;
-    let (_, command) = rest.strip_suffix(')')?.split_once('(')?;
-    Some(OrderingProcess { pid: pid.parse().ok()?, command: command.to_owned() })
-}
-
-/// Reads the action of an entry of the audit log that a version before 0.4.0 has stored.
-pub fn audited_action(order: &str) -> &str {
-    order.split_once(": ").map_or(order, |(action, _)| action)
-}
-
-/// Reads the path of what remains on a host that a version before 0.4.0 has restored.
-pub fn remaining_path(text: &str) -> Option<&str> {
-    Some(text.split_once(": ")?.0)
-}
-
-/// Reads the failure of a command that a controller before 0.4.0 has run.
-pub fn printed_error(stderr: &str) -> Option<&str> {
-    stderr.lines().find_map(|line| line.strip_prefix("error: "))
-}
-
-/// Returns why a controller of another version could not parse a command line, in the words of its clap.
-pub fn unknown_command_line(exit: &ExecExit) -> Option<&str> {
-    exit.error.as_ref()?.strip_prefix("error: ")?.lines().next()
-}
-
-/// The input that a command waits for. Released clients refuse new kinds of frames, so a mark in the output tells them.
+/// The input that a command waits for. The controller passes on only the output of a command, so a mark in that output tells the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prompt {
     YesOrNo,

@@ -157,7 +157,7 @@ impl Reading {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProviderChoice {
-    /// All groups are on the cluster's first provider. Earlier versions supported only this, and recorded nothing.
+    /// All groups are on the cluster's first provider. It applies if nothing was recorded.
     #[default]
     First,
     /// The file.
@@ -209,7 +209,7 @@ pub struct NodeRecord {
     /// Whether the last requested drain has ended; `drained` is set when it begins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_drain_complete: bool,
-    /// In the phase `failed`: whether an update of its packages was the cause. Versions before 0.4.0 did not store it.
+    /// In the phase `failed`: whether an update of its packages was the cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_in_update: Option<bool>,
     /// The start of an update of its packages after which it has not passed its checks yet.
@@ -338,8 +338,8 @@ pub enum StoreError {
     Leased { lease: Box<Lease> },
     #[error("the document {name} in the state is damaged: {detail}")]
     Damaged { name: String, detail: String },
-    #[error("the state cannot be converted to the new format while {user} of an older version is running")]
-    UsedByOlder { user: String },
+    #[error("the state cannot be converted to the new format while {user} of another release is running")]
+    InUse { user: String },
     #[error("the store was closed")]
     Closed,
 }
@@ -358,8 +358,9 @@ impl StoreError {
 }
 
 impl StoreError {
-    /// What the user can do about [`Self::UsedByOlder`].
-    pub const OLDER_HINT: &str = "let commands finish, stop all older controllers, and restart `muster serve` with this version; nodes keep running";
+    /// What the user can do about [`Self::InUse`].
+    pub const IN_USE_HINT: &str =
+        "let commands finish, stop all controllers, and restart `muster serve` with this program; nodes keep running";
 }
 
 impl From<StoreError> for std::io::Error {
@@ -371,8 +372,7 @@ impl From<StoreError> for std::io::Error {
 impl NodeRecord {
     /// Whether a successful update of its packages makes the node ready again.
     pub fn has_failed_update(&self) -> bool {
-        // Older records say it only in these words.
-        self.phase == Phase::Failed && self.failed_in_update.unwrap_or_else(|| self.reason.contains("its update hook"))
+        self.phase == Phase::Failed && self.failed_in_update == Some(true)
     }
 
     /// Whether an update of its packages has failed, or was interrupted.

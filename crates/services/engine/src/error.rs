@@ -107,7 +107,7 @@ impl EngineError {
     /// What the user can do about it.
     pub fn hint(&self) -> String {
         match self {
-            Self::Store { source, .. } if matches!(**source, StoreError::UsedByOlder { .. }) => StoreError::OLDER_HINT.to_owned(),
+            Self::Store { source, .. } if matches!(**source, StoreError::InUse { .. }) => StoreError::IN_USE_HINT.to_owned(),
             Self::Store { source, .. } if matches!(**source, StoreError::Newer { .. }) => {
                 "use the version of muster that wrote the state, or a newer one".to_owned()
             }
@@ -154,7 +154,7 @@ impl EngineError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Locked { .. } | Self::LeaseLost { .. } | Self::Outlived { .. } => 5,
-            Self::Store { source, .. } if matches!(**source, StoreError::UsedByOlder { .. }) => 5,
+            Self::Store { source, .. } if matches!(**source, StoreError::InUse { .. }) => 5,
             Self::Render { .. } | Self::Unconnected { .. } | Self::Unsupported { .. } => 65,
             Self::Protected { .. } | Self::DataAtRisk { .. } => 64,
             Self::Provider { source, .. } if source.is_temporary() => 69,

@@ -1,4 +1,4 @@
-//! The conversion stops processes of version 0.3 that have the state open.
+//! The conversion stops processes of earlier releases that have the state open.
 
 use std::sync::Arc;
 
@@ -8,44 +8,70 @@ use muster_testkit::Postgres;
 use muster_types::Timestamp;
 
 use super::{LONG_MS, TempStore, demo, here};
+use crate::migrations::{earlier_records, marked};
 use crate::{RECORDS, SqlStore};
 
-fn schema_of_0_3() -> Schema {
-    Schema { sqlite: &RECORDS.sqlite[..3], postgres: &RECORDS.postgres[..1], deferred: 0, ..RECORDS }
+/// The tables of a release, and the statement with which it takes a lease.
+struct Release {
+    schema: Schema,
+    acquire: &'static str,
 }
 
-async fn assert_old_writer_is_stopped(old: Connection, new: Connection, store: SqlStore) {
-    let sql = "INSERT INTO lease (cluster, generation, holder) VALUES ('demo', 7, ?1)
-               ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, holder = excluded.holder";
-    old.change(sql, params!["a holder"]).unwrap();
+fn releases() -> [Release; 2] {
+    let schema = |missing: usize| Schema {
+        postgres: &RECORDS.postgres[..RECORDS.postgres.len() - missing],
+        ..earlier_records(missing)
+    };
+    [
+        Release {
+            schema: schema(2),
+            acquire: "INSERT INTO lease (cluster, generation, holder) VALUES ('demo', 7, ?1)
+                      ON CONFLICT (cluster) DO UPDATE SET holder = excluded.holder",
+        },
+        Release {
+            schema: schema(1),
+            acquire: "INSERT INTO lease (cluster, generation, holder, format) VALUES ('demo', 7, ?1, 4)
+                      ON CONFLICT (cluster) DO UPDATE SET holder = excluded.holder, format = excluded.format",
+        },
+    ]
+}
 
-    assert!(new.finish_migration(&RECORDS, || Ok(())).unwrap());
-    assert!(!new.finish_migration(&RECORDS, || Ok(())).unwrap());
+async fn assert_old_writer_is_stopped(release: &Release, old: Connection, new: Connection, store: SqlStore) {
+    old.change(release.acquire, params!["a holder"]).unwrap();
+    old.change("INSERT INTO cluster (name, revision, record) VALUES ('demo', 1, ?1)", params!["{}"]).unwrap();
+
+    assert!(new.migrate(&RECORDS, |_| Ok(())).unwrap());
+    assert!(!new.migrate(&RECORDS, |_| Ok(())).unwrap());
+    assert_eq!(marked(&new).unwrap(), ["demo"]);
     let lease = store.acquire(&demo(), &here(), LONG_MS).await.unwrap();
     assert_eq!(lease.generation.0, 8);
     store.release(&lease).await.unwrap();
 
-    let refusal = muster_stdx::chain(&old.change(sql, params!["a holder"]).unwrap_err());
-    assert!(refusal.contains("only muster 0.4 or later"), "{refusal}");
+    let refusal = muster_stdx::chain(&old.change(release.acquire, params!["a holder"]).unwrap_err());
+    assert!(refusal.contains("only muster 0.6 or later"), "{refusal}");
 }
 
 #[tokio::test]
-async fn version_0_3_cannot_use_a_converted_file() {
-    let place = TempStore::new();
-    let open_old = || Connection::open(&place.path(), &schema_of_0_3());
-    let old = open_old().unwrap();
-    let new = Connection::open(&place.path(), &RECORDS).unwrap();
-    assert_old_writer_is_stopped(old, new, SqlStore::open(&place.path()).unwrap()).await;
-    assert!(open_old().is_err());
+async fn earlier_releases_cannot_use_a_converted_file() {
+    for release in releases() {
+        let place = TempStore::new();
+        let open_old = || Connection::open(&place.path(), &release.schema);
+        let old = open_old().unwrap();
+        let new = Connection::open(&place.path(), &RECORDS).unwrap();
+        assert_old_writer_is_stopped(&release, old, new, SqlStore::open(&place.path()).unwrap()).await;
+        assert!(open_old().is_err());
+    }
 }
 
 #[tokio::test]
-async fn version_0_3_cannot_use_a_converted_database() {
-    let postgres = Postgres::start();
-    let open_old = || postgres.open().connection(&schema_of_0_3());
-    let old = open_old().unwrap();
-    let server = postgres.open();
-    let store = SqlStore::on_server(&server, Arc::new(Timestamp::now)).unwrap();
-    assert_old_writer_is_stopped(old, server.connection(&RECORDS).unwrap(), store).await;
-    assert!(open_old().is_err());
+async fn earlier_releases_cannot_use_a_converted_database() {
+    for release in releases() {
+        let postgres = Postgres::start();
+        let open_old = || postgres.open().connection(&release.schema);
+        let old = open_old().unwrap();
+        let server = postgres.open();
+        let store = SqlStore::on_server(&server, Arc::new(Timestamp::now)).unwrap();
+        assert_old_writer_is_stopped(&release, old, server.connection(&RECORDS).unwrap(), store).await;
+        assert!(open_old().is_err());
+    }
 }

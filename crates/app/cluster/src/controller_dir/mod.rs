@@ -22,7 +22,7 @@ use muster_stdx::{FileLock, LockMode};
 use muster_store::Documents;
 use muster_types::ClusterName;
 
-use crate::state::migration;
+use crate::migrations;
 pub use address::Served;
 
 /// The command name in the controller's leases.
@@ -61,7 +61,7 @@ impl ControllerDir {
         Self {
             folder: paths.state.join("controller"),
             socket: paths.runtime.join("controller.sock"),
-            documents: migration::documents(paths).at("controller"),
+            documents: migrations::documents(paths).at("controller"),
         }
     }
 

@@ -13,6 +13,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::migrations::preview;
+use crate::migrations::reaper::stop_if_earlier;
+
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The process may run for a long time, so it gets only these variables and those of a shared database, and no other passwords.
@@ -47,7 +50,7 @@ const ENVIRONMENT: [&str; 23] = [
 pub struct Identity {
     pub pid: u32,
     pub(crate) start_ticks: u64,
-    /// That of its program; `None` before 0.4.
+    /// That of its program; `None` if it was not recorded.
     pub(crate) version: Option<String>,
 }
 
@@ -68,7 +71,11 @@ pub fn take(path: &Path) -> io::Result<Option<FileLock>> {
 
 /// Starts the process that removes expired clusters, unless it is running.
 pub fn ensure(paths: &Paths) -> io::Result<()> {
-    stop_if_locked_out(paths)?;
+    // The new process would convert the state.
+    if preview::folder()?.is_some() {
+        return Ok(());
+    }
+    stop_if_earlier(paths)?;
     match take(&lock_file(paths))? {
         None => Ok(()),
         Some(lock) => {
@@ -80,7 +87,7 @@ pub fn ensure(paths: &Paths) -> io::Result<()> {
 
 /// Like `ensure`, but also makes the process check again immediately, because an expiry has changed.
 pub fn call(paths: &Paths) -> io::Result<()> {
-    stop_if_locked_out(paths)?;
+    stop_if_earlier(paths)?;
     match take(&lock_file(paths))? {
         None => wake(paths),
         Some(lock) => {
@@ -90,12 +97,13 @@ pub fn call(paths: &Paths) -> io::Result<()> {
     }
 }
 
-/// Another computer may have converted a shared state, in which the process of version 0.3 can then remove nothing.
-fn stop_if_locked_out(paths: &Paths) -> io::Result<()> {
-    match holder(paths)? {
-        Some(old) if old.version.is_none() && crate::state::format::is_converted(paths)? => stop(paths, &old),
-        _ => Ok(()),
+/// Gives the process the state's new place.
+pub(crate) fn restart(paths: &Paths) -> io::Result<()> {
+    let is_needed = lock_file(paths).exists();
+    if let Some(running) = holder(paths)?.filter(|running| running.pid != std::process::id()) {
+        stop(paths, &running)?;
     }
+    if is_needed { ensure(paths) } else { Ok(()) }
 }
 
 /// Waits a short time for its lock to become free.

@@ -7,7 +7,7 @@ use muster_store::{ClusterRecord, Revision, Store, StoreError, Write};
 use muster_types::{Generation, ResourceKind, RunId, SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-const DOCUMENT: &str = "health";
+pub(crate) const DOCUMENT: &str = "health";
 /// An unchanged record is written again after this time, so that its age shows whether anybody still observes.
 const REFRESH: SignedDuration = SignedDuration::from_mins(5);
 
@@ -53,8 +53,7 @@ impl<'a> Recorder<'a> {
         let revision = found.as_ref().map_or(0, |found| found.revision);
         // An unreadable record is replaced, and so is that of an earlier cluster with the same name.
         let last = found.and_then(|found| documents.parse::<HealthRecord>(&found).ok());
-        let mut last = last.filter(|last| last.at >= cluster.created_at);
-        last.iter_mut().flat_map(|last| &mut last.conditions).for_each(muster_api::sentences::add_failing_checks);
+        let last = last.filter(|last| last.at >= cluster.created_at);
         Ok(Self { store, cluster, generation: store.generation(&cluster.name).await?, revision, last })
     }
 

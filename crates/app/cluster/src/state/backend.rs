@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::files;
 use super::holder::holder;
+use crate::migrations::state_files;
 
 /// The value of `MUSTER_STORE` for the files of the state folder.
 pub const SQLITE: &str = "sqlite";
@@ -206,7 +206,7 @@ fn marker_for_joining(paths: &Paths) -> Result<Option<Marker>, StoreError> {
 }
 
 fn has_own_state(paths: &Paths) -> Result<bool, StoreError> {
-    if !files::old(&paths.state).map_err(on_disk)?.is_empty()
+    if !state_files::list(&paths.state).map_err(on_disk)?.is_empty()
         || !muster_store_sql::documents(&paths.state).is_empty()?
     {
         return Ok(true);

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use muster_store::CLUSTERS;
-use sha2::{Digest as _, Sha256};
 
 /// In the folder of a cluster.
 pub(super) const TEMPLATE_OUTPUTS: &str = "commands.json";
@@ -21,70 +20,28 @@ const EXTERNAL: [&str; 7] = [
     "transfers/acknowledged",
 ];
 
-/// What was stored in files before version 3 of the state. New kinds of documents need no entry.
-const OLD: [&str; 15] = [
-    "audit.old.jsonl",
-    "audit.jsonl",
-    "audit-tasks.old.jsonl",
-    "audit-tasks.jsonl",
-    "controller/pki",
-    "controller/operators.json",
-    "occopus/definitions.yaml",
-    "occopus/infrastructures",
-    "dataavenue/aliases",
-    "clusters/*/made-from",
-    "clusters/*/ssh",
-    "clusters/*/docker",
-    "clusters/*/ec2",
-    "clusters/*/openstack",
-    "clusters/*/pki",
-];
-
 /// The documents with the history of a shared database, and that of a cluster with the folder that it is tied to. Neither is true
 /// of a restored backup.
 pub(super) const HISTORY: &str = "database-history";
 pub(super) const HOME: &str = "home";
 
-/// A copy of a document, for clients that read it there.
-pub(super) const EXPORTED: &str = "controller/pki/ca.crt";
-
 pub(super) fn external(state: &Path) -> io::Result<Vec<PathBuf>> {
     find(state, &EXTERNAL)
 }
 
-pub(super) fn is_external(path: &Path) -> bool {
+pub(crate) fn is_external(path: &Path) -> bool {
     EXTERNAL.iter().any(|pattern| {
         let mut parts = path.iter();
         pattern.split('/').all(|wanted| parts.next().is_some_and(|part| matches(wanted, &part.to_string_lossy())))
     })
 }
 
-/// The files that have yet to become documents.
-pub(super) fn old(state: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = find(state, &OLD)?;
-    // Hidden files in the folders of providers are temporary, or caches.
-    let is_hidden = |path: &Path| path.iter().take(4).any(|part| part.as_encoded_bytes().starts_with(b"."));
-    found.retain(|path| !is_external(path) && !is_hidden(path));
-    if found == [Path::new(EXPORTED)] {
-        found.clear();
-    }
-    Ok(found)
-}
-
-/// The name of the document for a file of an old state, or for an entry of a backup. `None` for locks and caches.
-pub(super) fn document_name(path: &str, content: &[u8]) -> Option<String> {
-    // Sorted before all newer entries.
-    let log = |kind: &str| Some(format!("audit/{kind}/0-{}", hex::encode(&Sha256::digest(content)[..8])));
-    match path.split('/').collect::<Vec<_>>()[..] {
-        ["audit.jsonl" | "audit.old.jsonl"] => log("orders"),
-        ["audit-tasks.jsonl" | "audit-tasks.old.jsonl"] => log("tasks"),
-        ["controller", "pki", "lock"]
-        | ["clusters", _, "pki", "lock" | "tickets" | "promotion"]
-        | [HISTORY, ..]
-        | ["operations", "requests", _]
-        | ["clusters", _, HOME] => None,
-        _ => Some(path.to_owned()),
-    }
+/// Whether a backup's entry of this name would be untrue in the state that it is restored to.
+pub(super) fn is_never_restored(path: &str) -> bool {
+    matches!(
+        path.split('/').collect::<Vec<_>>()[..],
+        [HISTORY, ..] | ["operations", "requests", _] | [CLUSTERS, _, HOME]
+    )
 }
 
 /// Whether a path stays inside the folder that it is joined to.
@@ -98,7 +55,7 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 /// The matching files, and all files in matching folders, relative to `state`.
-fn find(state: &Path, patterns: &[&str]) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn find(state: &Path, patterns: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for pattern in patterns {
         walk(state, PathBuf::new(), &pattern.split('/').collect::<Vec<_>>(), &mut found)?;

@@ -1,17 +1,15 @@
-//! The state as a whole: where it is, its conversion from older formats, backups, and clusters of which only a part is known.
+//! The state as a whole: where it is, backups, and clusters of which only a part is known.
 
 pub mod backend;
 pub mod backlog;
 pub mod backup;
 pub mod backup_log;
 pub mod controllers;
-mod files;
-pub mod format;
+pub(crate) mod files;
 pub(crate) mod holder;
 pub mod home;
 pub mod lock_wait;
 pub mod lost_keys;
-pub mod migration;
 pub mod orphans;
 pub mod outdated;
 pub mod relocation;

@@ -19,9 +19,11 @@ use super::backend::{self, Configured, Marker};
 use super::files::{HISTORY, HOME};
 use super::holder::holder;
 use super::template_outputs::TemplateOutputs;
-use super::{format, home, migration, rollback};
+use super::{home, rollback};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
+use crate::expiry::process as reaper;
+use crate::migrations::{self, steps, tables};
 
 /// The statements that a file refuses while it is moved, also for processes that have it open.
 const FROZEN_RECORDS: [&str; 5] =
@@ -50,7 +52,9 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
     let paths = &context.paths;
     let is_marked = backend::is_marked(paths);
     if !is_marked {
-        migration::run(paths)?;
+        // The configuration may name the database already, so the files are chosen here.
+        backend::switch_to(paths, None);
+        migrations::run(context)?;
     }
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let server = if is_marked { backend::join(paths, &configured)? } else { configured.connect(paths)? };
@@ -69,6 +73,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
             if moves.to.as_ref() != Some(&folder) {
                 require_empty(&target, &server)?;
             }
+            tables::convert_abandoned(&target)?;
             upload(&files, &target, folder, context)?;
         }
         target.rollback();
@@ -78,9 +83,9 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
     let moved =
         Moved { place: server.location(), clusters: backend::count_clusters(&target)?, configuration, old_files };
     backend::switch_to(paths, Some((configured, server)));
-    // Version 0.3 may have created the tables.
-    format::convert(paths, &*context.reporter)?;
-    migration::replace_reaper(paths)?;
+    tables::check_again();
+    steps::run(context)?;
+    reaper::restart(paths)?;
     Ok(moved)
 }
 
@@ -94,6 +99,9 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     let server = backend::join(paths, &configured)?;
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let source = connect(&server)?;
+    if Moves::read(&source).map_err(failure)?.to.is_none() {
+        migrations::run(context)?;
+    }
     if lock(&source)?.to.as_ref() != Some(&folder) {
         server.require_present().map_err(failure)?;
         require_unused(&source, &server, paths)?;
@@ -101,6 +109,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
         moves.write(&source).and_then(|()| source.commit()).map_err(failure)?;
         lock(&source)?;
     }
+    tables::convert_abandoned(&source)?;
     let old_files = retire(paths)?;
     let Files { records, documents, queue } = Files::open(paths)?;
     let copy = || -> Result<(), Error> {
@@ -121,7 +130,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     configured.remove()?;
     Marker::remove(paths)?;
     backend::switch_to(paths, None);
-    migration::replace_reaper(paths)?;
+    reaper::restart(paths)?;
     let place = paths.state.display().to_string();
     Ok(Moved { place, clusters: backend::count_clusters(&records)?, configuration: None, old_files })
 }

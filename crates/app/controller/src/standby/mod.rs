@@ -54,8 +54,7 @@ pub(super) async fn wait_for_state(token: &CancellationToken, context: &Context)
     let (mut backoff, mut has_told) = (Backoff::new(POLL_INTERVAL, POLL_INTERVAL).cancelled_by(token), false);
     loop {
         let writable = |server: Option<Server>| server.as_ref().map_or(Ok(()), Server::rehearse).map_err(failure);
-        let opened = context.store().and_then(|_| context.shared()).and_then(writable);
-        match opened.and_then(|()| Ok(muster_cluster::state::format::convert(&context.paths, &*context.reporter)?)) {
+        match context.store().and_then(|_| context.shared()).and_then(writable) {
             Ok(()) => return Ok(true),
             Err(failure) if !backend::is_outage(&failure) || !backend::is_marked(&context.paths) => {
                 return Err(failure);

@@ -44,7 +44,7 @@ impl ClusterAccess {
         learning::learn_endings(&opened, |_| true, context).await?;
         let (file, records) = (saved_files::look(record, context).await, opened.nodes().await?);
         let endings = endings::read(&context.pki(&record.name))?;
-        let holders = holders::list(&opened, context).await?;
+        let holders = holders::list(&opened).await?;
         let (found, listed, silent, profiles, sessions) = Default::default();
         Ok(Self { opened, file, records, found, listed, endings, holders, silent, profiles, sessions })
     }

@@ -116,11 +116,6 @@ impl Job {
         let exit: ExecExit = serde_json::from_slice(&frame.payload)
             .map_err(|error| Failed::unreachable(format!("cannot parse its exit status: {error}")))?;
         self.input.was_read(exit.stdin_bytes);
-        let is_given = self.command.args.first().is_some_and(|program| !program.is_empty());
-        if is_given && muster_api::sentences::has_missed_command(&exit) {
-            let reason = "its agent is older and accepts only commands of up to 64 kB in UTF-8: run `muster upgrade`";
-            return Err(Failed::unreachable(reason.to_owned()));
-        }
         Ok(exit)
     }
 }

@@ -7,8 +7,8 @@ use muster_app::document::{Document, VERSION as DOCUMENT_VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
+use muster_cluster::migrations::preview::ConvertedCopy;
 use muster_cluster::state::versions::History;
-use muster_cluster::state::{format, migration};
 use muster_store::ClusterRecord;
 use muster_types::{ClusterName, NodeName, fold};
 use schemars::JsonSchema;
@@ -25,7 +25,7 @@ pub struct UpgradePreview {
     pub program: &'static str,
     /// Set if the state has to be converted: where its backup is saved first.
     pub backup: Option<PathBuf>,
-    /// False for a state of version 0.2 or earlier, which cannot be read without converting it.
+    /// Always true.
     pub lists_clusters: bool,
     pub clusters: Vec<ClusterUpgrade>,
 }
@@ -50,17 +50,14 @@ impl Document for UpgradePreview {}
 
 /// Without a name, it covers all clusters.
 pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<UpgradePreview, Failure> {
+    let copy = ConvertedCopy::open(context)?;
     let mut preview = UpgradePreview {
         version: DOCUMENT_VERSION,
         program: VERSION,
-        backup: None,
+        backup: copy.as_ref().map(|copy| copy.backup.clone()),
         lists_clusters: true,
         clusters: Vec::new(),
     };
-    if let Some(copy) = migration::pending_copy(&context.paths)? {
-        return Ok(UpgradePreview { backup: Some(copy), lists_clusters: false, ..preview });
-    }
-    migration::run(&context.paths)?;
     let is_named = cluster.is_some() || context.cluster.is_some();
     if !context.has_state() && !is_named {
         return Ok(preview);
@@ -69,7 +66,6 @@ pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<Upgrade
     let store = context.store()?;
     let records =
         if is_named { vec![muster_cluster::file::record(context, cluster).await?] } else { store.clusters().await? };
-    preview.backup = (!format::is_converted(&context.paths)?).then(|| format::backup_file(&context.paths));
     for record in records {
         let found = async { status(&context.open(Some(record.name.as_str())).await?).await };
         let found = Box::pin(found).await.map_err(|failure| failure.message());
@@ -126,18 +122,8 @@ impl ClusterUpgrade {
 
 impl UpgradePreview {
     pub fn lines(&self) -> Vec<String> {
-        if let Some(copy) = self.backup.as_ref().filter(|_| !self.lists_clusters) {
-            return vec![
-                format!(
-                    "The state is of version 0.2 or earlier. Any other command converts it, and keeps a copy in {}.",
-                    copy.display()
-                ),
-                "Afterwards, this command lists its clusters.".to_owned(),
-            ];
-        }
-
         let conversion = self.backup.iter().map(|file| {
-            format!("The state will be converted. First, {} is saved, which version 0.3 can restore.", file.display())
+            format!("Any other command converts the state, and keeps the former state in {}.", file.display())
         });
         let mut lines: Vec<String> = conversion.collect();
         for cluster in &self.clusters {

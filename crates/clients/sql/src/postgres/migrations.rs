@@ -2,16 +2,10 @@
 
 use super::Client;
 use super::ownership::act_as_owner;
-use crate::{Error, Lock, params};
+use crate::{Error, Lock, Schema, params};
 
-/// Does nothing if at most the last `deferred` migrations are missing.
-pub(super) fn migrate(
-    client: &Client,
-    lock: Lock,
-    migrations: &[&str],
-    deferred: usize,
-    location: &str,
-) -> Result<(), Error> {
+pub(super) fn migrate(client: &Client, schema: &Schema, location: &str) -> Result<(), Error> {
+    let (lock, migrations) = (schema.lock, schema.postgres);
     let known = migrations.len();
     let checked = || -> Result<usize, Error> {
         let found = applied(client, lock)?;
@@ -22,7 +16,7 @@ pub(super) fn migrate(
         }
         Ok(found)
     };
-    if checked()? + deferred >= known {
+    if schema.is_left_as_it_is(checked()?, known) {
         return Ok(());
     }
     client.begin_exclusive()?;

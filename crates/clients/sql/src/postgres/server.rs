@@ -16,7 +16,15 @@ use super::runtime;
 use super::settings::Settings;
 use crate::{Connection, Error, Key, Lock, Schema, params};
 
-const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
+/// The tables that identify the state, and hold its named leases.
+const BASE: Schema = Schema {
+    lock: Lock::Leases,
+    application_id: 0,
+    sqlite: &[],
+    postgres: &[include_str!("../../schema/postgres-1.sql")],
+    is_migrated_on_request: false,
+    tables: &[],
+};
 const MAY_CREATE: &str = "coalesce((SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = 'muster'), \
                           has_database_privilege(current_database(), 'CREATE'))";
 const MAY_WRITE: &str = "bool_and(has_table_privilege(oid, access)) FROM pg_class, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) access
@@ -55,7 +63,7 @@ impl Server {
         let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
         let client = Client::new(server.clone(), Lock::Leases);
         create_if_missing(&client, &server.location())?;
-        migrate(&client, Lock::Leases, MIGRATIONS, 0, &server.location())?;
+        migrate(&client, &BASE, &server.location())?;
         server.identified(&client)
     }
 
@@ -104,7 +112,7 @@ impl Server {
     pub fn connection(&self, schema: &Schema) -> Result<Connection, Error> {
         if !self.shared.migrated.lock().contains(&schema.lock) {
             let client = Client::new(self.clone(), schema.lock);
-            migrate(&client, schema.lock, schema.postgres, schema.deferred, &self.location())?;
+            migrate(&client, schema, &self.location())?;
             self.shared.migrated.lock().insert(schema.lock);
         }
         Ok(Connection::of_server(self.clone(), schema.lock))
@@ -279,7 +287,7 @@ fn create(client: &Client, location: &str) -> Result<(), Error> {
         if !holds(client, "EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = 'muster')")? {
             client.script("CREATE SCHEMA muster")?;
         }
-        client.script(MIGRATIONS[0])?;
+        client.script(BASE.postgres[0])?;
         let id = format!("{:032x}", rand::random::<u128>());
         client.defer("INSERT INTO store (id, key_check) VALUES (?1, ?2)", params![id, "muster"])?;
         client.defer("INSERT INTO migration (part, applied) VALUES (0, 1)", &[])?;

@@ -127,7 +127,7 @@ async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStat
     };
     let work = async || Box::pin(carry_out(action, context)).await;
     match order {
-        Some(order) => audit::record_change(context, order, work).await,
+        Some(order) => audit::record(context, None, order.into(), work).await,
         None => work().await,
     }
 }

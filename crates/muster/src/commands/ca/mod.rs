@@ -79,14 +79,14 @@ async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStat
     };
     let work = async || Box::pin(carry_out(action, context)).await;
     match order {
-        Some(order) => audit::record_change(context, order, work).await,
+        Some(order) => audit::record(context, None, order.into(), work).await,
         None => work().await,
     }
 }
 
 pub(crate) async fn perform(args: Args, context: &Context) -> Result<ChangedCa, Failure> {
     let Action::Revoke(args) = args.action else { return Err(no_operation()) };
-    let changed = audit::record_change(context, args.order(), async || args.perform(context).await).await?;
+    let changed = audit::record(context, None, args.order().into(), async || args.perform(context).await).await?;
     changed.warn_of_outdated_nodes(context);
     Ok(changed)
 }

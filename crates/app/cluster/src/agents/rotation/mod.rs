@@ -138,9 +138,9 @@ impl Run<'_> {
             self.missed.insert(record.name.clone(), "it has missed an earlier rotation".to_owned());
         }
         // Those who are recorded only afterwards count as holders of the new keys.
-        holders::update(&self.opened.name, context).await?;
+        holders::update(&self.opened.name, context)?;
         authority.begin_rotation(is_after_theft)?;
-        holders::update(&self.opened.name, context).await?;
+        holders::update(&self.opened.name, context)?;
         if is_after_theft {
             vpn::forget_guests(&self.opened)?;
         }

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
 use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
-use muster_sql::{Connection, Key, Schema, Server};
+use muster_sql::{Connection, Key, Server};
 use muster_store::{Documents, Durability, StoreError};
+use muster_store_sql::migrations::earlier_records;
 use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
 
 use crate::state::{backend, files};
@@ -22,7 +23,7 @@ pub struct Written {
 }
 
 /// The backup has the format that the state has, so the release that can use the state can also restore it.
-pub(in crate::state) fn write_state(
+pub(crate) fn write_state(
     file: &Path,
     key: Option<&Key>,
     is_wanted: &dyn Fn(&str) -> bool,
@@ -36,7 +37,11 @@ pub(in crate::state) fn write_state(
     let work = private.as_ref().unwrap_or(&beside).path();
     let shared = backend::server(paths)?;
     let (records, queue) = match &shared {
-        Some(server) => export(server, work)?,
+        Some(server) => {
+            let (records, queue) = (work.join("records.db"), work.join(QUEUE_FILE));
+            export(server, &records, Some(&queue))?;
+            (records, queue)
+        }
         None => (paths.database(), queue_file(paths)),
     };
     let mut copy = work.join("backup");
@@ -71,21 +76,21 @@ pub(crate) fn file_has_tasks(path: &Path) -> Result<bool, StoreError> {
     Ok(path.exists() && has_entries(&Connection::existing(path, &QUEUE)?)?)
 }
 
-/// Returns files with the records and the queue as they were at one moment.
-fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreError> {
-    let (records, queue) = (folder.join("records.db"), folder.join(QUEUE_FILE));
+/// Writes files with the records and the queue as they were at one moment.
+pub(crate) fn export(server: &Server, records: &Path, queue: Option<&Path>) -> Result<(), StoreError> {
     let source = server.connection(&RECORDS)?;
     // A read-only server could not create the tables.
     let has_queue = server.has(&QUEUE)?;
+    let queue = queue.filter(|_| has_queue);
     let missing = source.earlier_version(&RECORDS)?.map_or(0, |applied| RECORDS.postgres.len() - applied);
-    let same_format = Schema { sqlite: &RECORDS.sqlite[..RECORDS.sqlite.len() - missing], ..RECORDS };
+    let same_format = earlier_records(missing);
     source.begin_snapshot()?;
-    for (schema, path) in [(&same_format, &records)].into_iter().chain(has_queue.then_some((&QUEUE, &queue))) {
+    for (schema, path) in [(&same_format, records)].into_iter().chain(queue.map(|queue| (&QUEUE, queue))) {
         let file = Connection::open(path, schema)?;
         file.transaction(Durability::ProcessCrash, || schema.copy(&source, &file))?;
     }
     source.rollback();
-    Ok((records, queue))
+    Ok(())
 }
 
 fn entries(is_shared: bool, paths: &Paths, documents: &Documents) -> io::Result<Vec<KeptFile>> {

@@ -18,9 +18,9 @@ use muster_types::{ClusterName, NodeName, OneLine, fold};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Backup, EVENTS_MAX};
+use super::{Backup, EVENTS_MAX, document_name};
 use crate::context::Context;
-use crate::state::{backup_log, files};
+use crate::state::backup_log;
 
 /// What a backup contains.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -103,7 +103,7 @@ impl Backup {
         let writes = self
             .entries
             .iter()
-            .filter_map(|it| Some(Write::put(files::document_name(&it.path, &it.content)?, it.content.clone())));
+            .filter_map(|it| Some(Write::put(document_name(&it.path, &it.content)?, it.content.clone())));
         let documents = Documents::in_memory();
         documents.commit(writes.collect())?;
         Ok(documents)

@@ -14,7 +14,8 @@ use muster_pki::named::{self, AUTHORITIES, Authorities};
 use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
 use muster_sql::{CONTROL, Connection, Key, LeaseEntry, Server};
 use muster_store::{CLUSTERS, ClusterRecord, Durability, NodeRecord, Store, StoreError, Write};
-use muster_store_sql::{KeptFile, SqlStore, encrypted_file};
+use muster_store_sql::migrations::WHOLE_STATE;
+use muster_store_sql::{KeptFile, RECORDS, SqlStore, encrypted_file};
 use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -25,6 +26,7 @@ use super::outdated::{self, Outdated};
 use super::{files, home};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
+use crate::migrations::{state_files, steps, tables};
 
 /// Duration of the lease while a cluster is restored.
 const LEASE_MS: u64 = 600_000;
@@ -100,7 +102,6 @@ async fn copy_in(
 ) -> Result<Restored, Failure> {
     let store = context.store()?;
     if wanted.is_empty() && !cas.is_empty() {
-        super::format::convert(&context.paths, &*context.reporter)?;
         return Ok(Restored {
             clusters: Vec::new(),
             queue: Queue::Skipped,
@@ -118,7 +119,6 @@ async fn copy_in(
         Box::pin(backup.confirm_takeover(&clusters, context)).await?;
     }
 
-    super::format::convert(&context.paths, &*context.reporter)?;
     let queue = backup.restore_queue(wanted, purpose, context)?;
     let mut authorities =
         if is_whole || !cas.is_empty() { backup.restore_cas(cas, true, context)? } else { Vec::new() };
@@ -130,6 +130,7 @@ async fn copy_in(
         |path: &str| if is_whole { !is_below(path, &[CLUSTERS, AUTHORITIES]) } else { is_below(path, &WITH_CLUSTERS) };
     let shared = backup.missing(is_shared, context)?;
     context.documents().commit(shared)?;
+    backup.copy_mark(WHOLE_STATE, context)?;
     for (name, what) in
         [("controller/pki/ca.key", "the controller's keys"), ("controller/operators.json", "the operators")]
     {
@@ -141,13 +142,14 @@ async fn copy_in(
     for record in &clusters {
         backup.restore_cluster(record, purpose, store.as_ref(), context).await?;
     }
+    steps::run(context)?;
     let unmark = |record: &ClusterRecord| Write::Remove { name: context.documents_of(&record.name).full_name(MARK) };
     context.documents().commit(clusters.iter().map(unmark).collect())?;
     Ok(Restored { clusters, queue, authorities })
 }
 
 impl Backup {
-    /// Opens a copy, because opening a database upgrades it to the current version.
+    /// Opens a copy, because its tables may have to be converted.
     fn open(
         name: &str,
         file: std::io::Result<std::fs::File>,
@@ -178,7 +180,13 @@ impl Backup {
         if let Some(entry) = entries.iter().find(|entry| !files::is_relative(&entry.path)) {
             return Err(bad(&format!("it contains a file outside of the state folder: {}", entry.path)));
         }
+        tables::convert_copy(&Connection::open(copy, &RECORDS)?)?;
         Ok(Self { path: copy.to_owned(), store: SqlStore::open(copy)?, entries, folder })
+    }
+
+    /// What is unconverted in the backup is converted after the restore.
+    fn copy_mark(&self, name: &str, context: &Context) -> Result<(), Failure> {
+        steps::copy_mark(name, &Connection::open(&self.path, &RECORDS)?, context)
     }
 
     /// Writes the chosen files that are missing, and returns the writes for the missing documents.
@@ -188,7 +196,7 @@ impl Backup {
         for KeptFile { path, content } in self.entries.iter().filter(|entry| is_chosen(&entry.path)) {
             let file = context.paths.state.join(path);
             if !files::is_external(Path::new(path)) || (is_shared && files::is_template_output(path)) {
-                let name = files::document_name(path, content).filter(|name| !existing.contains(name));
+                let name = document_name(path, content).filter(|name| !existing.contains(name));
                 writes.extend(name.map(|name| Write::put(name, content.clone())));
             } else if !file.exists() {
                 muster_stdx::create_private_dir(file.parent().unwrap_or(&context.paths.state))?;
@@ -288,6 +296,7 @@ impl Backup {
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
         context.documents().commit(writes)?;
+        self.copy_mark(name.as_str(), context)?;
         if purpose == Purpose::Recovery {
             // Until the nodes have been compared with it.
             outdated::set(&context.pki(name), Some(Outdated::Possibly))?;
@@ -309,6 +318,11 @@ impl Backup {
         }
         Ok(store.release(&lease).await?)
     }
+}
+
+/// The document that an entry of a backup becomes, if any.
+fn document_name(path: &str, content: &[u8]) -> Option<String> {
+    state_files::document_name(path, content).filter(|name| !files::is_never_restored(name))
 }
 
 /// A controller needs the lock of this transaction to become active.

@@ -1,0 +1,1 @@
+-- For both systems. The tables stay the same. The new number locks out versions 0.4 and 0.5; see 5.sql.

@@ -1,0 +1,51 @@
+//! Converts the stored data of earlier releases. No other code on the owner's side knows a release.
+//!
+//! The first use of such a state converts it in two stages:
+//!
+//! 1. [`tables`] saves a backup, and raises the numbers of the formats, which locks earlier programs out. The same transaction
+//!    marks every cluster as unconverted.
+//! 2. [`steps`] runs the two lists below for what is marked, and removes the marks. Marks travel with backups and moves, so a
+//!    restored cluster is converted in the same way.
+
+mod audit_log;
+pub(crate) mod former_state;
+mod key_holders;
+pub mod preview;
+pub(crate) mod reaper;
+mod sentences;
+pub(crate) mod state_files;
+pub(crate) mod steps;
+pub(crate) mod tables;
+
+use muster_app::error::Failure;
+use muster_store_sql::migrations::StoredCluster;
+
+pub use self::tables::{announce, documents, pending_backup};
+use crate::context::Context;
+
+/// The steps for each cluster, in their order.
+///
+/// A step edits the records in its first argument, which are stored when all steps have succeeded. It reads and writes documents
+/// through the context. It gets the data of any earlier release, and after a crash also its own result, which it must leave as it is.
+///
+/// After an error, the cluster stays unconverted: it can be shown and removed, but not planned or changed. So a step returns an
+/// error only if another attempt may succeed, and chooses a safe value for data that it cannot read.
+const CLUSTER_STEPS: &[ClusterStep] = &[
+    // One step in each line.
+    sentences::mark_failed_updates,
+    sentences::list_failing_checks,
+    key_holders::add_authors,
+];
+
+/// The steps for the documents that belong to no cluster. The same rules apply.
+const STATE_STEPS: &[StateStep] = &[audit_log::convert];
+
+type ClusterStep = fn(&mut StoredCluster, &Context) -> Result<(), Failure>;
+type StateStep = fn(&Context) -> Result<(), Failure>;
+
+/// Converts all that needs it, once in each process. Creates no state. Fails while an earlier release uses the state.
+pub fn run(context: &Context) -> Result<(), Failure> {
+    tables::convert(&context.paths)?;
+    announce(context);
+    steps::run_once(context)
+}
