@@ -68,7 +68,7 @@ hooks:
   resume: { command: systemctl start mariadb, timeout: 1h }
 
 health:
-  # A node that version 0.4 has configured lacks the script.
+  # The script only explains a failure, so the check does not depend on it.
   command: >-
     mariadb -Nse 'SHOW STATUS LIKE "wsrep_local_state_comment"' | tee /dev/stderr | grep -qE 'Synced|Donor' ||
     { /etc/mysql/galera-quorum {{ node.name }} 2>/dev/null; false; }

@@ -87,7 +87,7 @@ roles:
       - name: gislab-sessions
         files: [/etc/systemd/system/gislab-sessions.path]
         command: test ! -d /run/systemd/system || { systemctl daemon-reload && systemctl enable --quiet --now gislab-sessions.path && systemctl start gislab-sessions; }
-    # A node that version 0.4 has configured lacks the script.
+    # A drain comes before the configuration, so the node may not have the script yet.
     hooks:
       drain: { command: test ! -e /etc/gislab/bin/gislab-work || /etc/gislab/bin/gislab-work drain }
       resume: { command: test ! -e /etc/gislab/bin/gislab-work || /etc/gislab/bin/gislab-work resume }

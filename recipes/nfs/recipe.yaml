@@ -93,7 +93,7 @@ roles:
     units:
       nfs-share: { files: [/etc/nfs-share/mount, /etc/nfs-share/client_key, /etc/nfs-share/known_hosts] }
     health:
-      # A node that version 0.4 has configured lacks the script.
+      # Checks also run on a node that still waits for this configuration, and so for the script.
       command: >-
         test ! -e /etc/nfs-share/probe || /etc/nfs-share/probe &&
         mountpoint {{ vars.mount_point }} && timeout 5 stat --file-system {{ vars.mount_point }}

@@ -16,7 +16,7 @@ start)
   share_serve_sftp 2050 /srv/nfs $folder/host_key $folder/authorized_keys -o PidFile=/run/nfs-share-sftp.pid
   ;;
 stop)
-  # Releases before 0.5 have not recorded the key.
+  # Without a record of the key, the sessions stay.
   if ! unit_is_ending $unit && { [ ! -e $used_key ] || sha256sum --check --status $used_key; }; then exit; fi
   unit_end_processes $unit
   rm -f $used_key

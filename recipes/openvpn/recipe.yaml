@@ -51,7 +51,7 @@ reload:
     files: [/etc/openvpn/muster/rules.nft]
     command: /etc/openvpn/muster/rules load ip muster_openvpn < /etc/openvpn/muster/rules.nft
 check: { source: check.sh }
-# A node that version 0.3 has configured lacks the script.
+# Checks also run on a node that still waits for this configuration, and so for the script.
 health: { command: test ! -e /etc/openvpn/muster/rules || /etc/openvpn/muster/rules verify ip muster_openvpn }
 
 test:

@@ -105,7 +105,7 @@ roles:
     let:
       own_routes: "{{ vars.routes | selectattr('group', 'eq', group.name) | list }}"
       closed_ports: "{{ let.own_routes | rejectattr('direct') | map(attribute='port') | list + vars.close }}"
-      # A node that version 0.3 has configured lacks the scripts.
+      # Hooks and checks also run on nodes that still wait for this configuration, and so for its scripts.
       rotation: test ! -e /etc/caddy/rotation || /etc/caddy/rotation
     packages: [nftables]
     closes: "{{ let.closed_ports }}"

@@ -15,7 +15,6 @@ mod redacted;
 mod resource;
 pub mod shell;
 mod size;
-mod steps_version;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};
 pub use jiff::{SignedDuration, Timestamp};
@@ -36,4 +35,3 @@ pub use printable::{Lines, OneLine, is_obeyed_by_terminals};
 pub use redacted::Redacted;
 pub use resource::ResourceKind;
 pub use size::{ByteSize, ByteSizeError};
-pub use steps_version::StepsVersion;

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use crate::document::CloudConfig;
-use crate::{Class, Section, Step, StepId, StepKind, scripted};
+use crate::{Class, Section, Step, StepId, StepKind};
 
 /// Size limit of the table used to compare two lists; longer differences count as entirely changed.
 const CELLS_MAX: usize = 1 << 18;
@@ -49,7 +49,6 @@ pub fn diff(old: &CloudConfig, new: &CloudConfig) -> Change {
     let before: BTreeMap<&StepId, &Step> = old.steps.iter().map(|step| (&step.id, step)).collect();
     let is_new = |step: &Step| match wanted.get(&step.id) {
         Some(wanted) => *wanted,
-        None if scripted::has_two_ids(step) => old.steps.iter().all(|old| old.hash != step.hash),
         None => before.get(&step.id).is_none_or(|old| old.hash != step.hash),
     };
     let steps: Vec<StepId> = new.steps.iter().filter(|step| is_new(step)).map(|step| step.id.clone()).collect();

@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Diagnostic, SourceMap, Tree};
+use sha2::{Digest as _, Sha256};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::{Followed, Step, StepHash, StepId, StepKind, keys, read, scripted};
+use crate::{Followed, Step, StepId, StepKind, keys, migrations, read};
 
 /// Maximum number of steps in a document.
 pub const STEPS_MAX: usize = 2_000;
+/// The value of `muster.version`, which a document has together with the list `muster.steps`.
+pub const STEPS_VERSION: u32 = 2;
 
 /// The steps of a cloud-config, in execution order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -17,20 +20,21 @@ pub struct CloudConfig {
     pub steps: Vec<Step>,
     /// Whether the node undoes what the previous document had and this one lacks.
     pub prunes: bool,
-    /// Whether it has the list `muster.steps`, which agents before 0.5 refuse.
-    pub is_versioned: bool,
     /// Whether edited commands run on the machine that has run the former ones. No text says so; its reader sets it.
     pub edits_in_place: bool,
     /// Unknown keys and keys without effect; spans point into the parsed text.
     pub warnings: Vec<Diagnostic>,
-    /// The steps that the text has as generated scripts, each with the hash that an agent before 0.5 gives it.
-    pub scripted: BTreeMap<StepId, StepHash>,
 }
 
 impl CloudConfig {
     pub fn step(&self, id: &str) -> Option<&Step> {
         self.steps.iter().find(|step| step.id.as_str() == id)
     }
+}
+
+/// The hash by which owners and nodes know a document: the SHA-256 of its text. A migration does not change it.
+pub fn document_hash(text: &str) -> String {
+    migrations::original_hash(text).map_or_else(|| hex::encode(Sha256::digest(text)), str::to_owned)
 }
 
 /// Reads a cloud-config. An empty one has no steps. Spans of diagnostics point into `text`, as source 0.
@@ -57,7 +61,6 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
         drafts = read::steps(&mut fields, tree);
     }
     let prunes = present(tree, "muster").is_some_and(|own| fields.flag(own, "prune", false));
-    let is_versioned = present(tree, "muster").is_some_and(|own| present(own, "version").is_some());
     if drafts.len() > STEPS_MAX {
         fields.too_many(tree, drafts.len(), STEPS_MAX);
     }
@@ -67,9 +70,7 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
     if !errors.is_empty() {
         return Err(errors.into_iter().chain(warnings).collect());
     }
-    let mut document = CloudConfig { steps: finish(drafts), prunes, is_versioned, warnings, ..CloudConfig::default() };
-    scripted::recognise(&mut document, tree.span);
-    Ok(document)
+    Ok(CloudConfig { steps: finish(drafts), prunes, edits_in_place: false, warnings })
 }
 
 /// Reads one entry of `muster.steps` by itself. `None` if it has a mistake.

@@ -46,6 +46,13 @@ pub enum Class {
 }
 
 impl Step {
+    /// The step that writes this file.
+    pub fn of_file(file: FileStep) -> Self {
+        let id = StepId(format!("write_files[{}]", file.path));
+        let kind = StepKind::File(file);
+        Self { id, hash: kind.declared().hash(), kind, class: Class::Converge, undo: None }
+    }
+
     /// Keys, sudo rules and memberships are not among them; see [`crate::grants`].
     pub fn effects(&self) -> Vec<Effect> {
         let items = self.kind.declared().items(self);

@@ -1,6 +1,6 @@
 //! Turns the steps of a recipe into entries of `muster.steps`, or into shell scripts for `disks`, `once` and `publish`.
 
-use muster_cloudinit::scripted::{assign, slug, unless_done};
+use muster_cloudinit::setup::{assign, slug, unless_done};
 use muster_doc::Tree;
 
 use crate::function::Function;

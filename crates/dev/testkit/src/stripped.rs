@@ -34,9 +34,26 @@ pub fn stripped(built: impl AsRef<Path>, temporary: impl AsRef<Path>) -> PathBuf
 
 /// Installs the released program that a soak has built into `folder`, and returns its path.
 pub fn install_released(folder: &Path) -> PathBuf {
+    install(&released_program(), folder)
+}
+
+/// The same for any of the commits that the soak names. Their folders are beside each other.
+pub fn install_release(commit: &str, folder: &Path) -> PathBuf {
+    let first = released_program();
+    let all = fs_err::read_dir(first.ancestors().nth(2).expect("it is in the folder of its commit"));
+    let mut all = all.expect("the folder can be read").flatten();
+    let found = all.find(|entry| entry.file_name().to_string_lossy().starts_with(commit));
+    install(&found.expect("the soak names this commit").path().join("muster"), folder)
+}
+
+fn released_program() -> PathBuf {
     let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
         crate::skipped("`cargo xtask soak` builds the released program")
     };
+    released.into()
+}
+
+fn install(released: &Path, folder: &Path) -> PathBuf {
     let program = folder.join("muster");
     replace_program(&stripped(released, folder), &program);
     program

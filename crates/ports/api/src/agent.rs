@@ -121,9 +121,6 @@ pub struct NodeFacts {
     /// The device file of each GPU of NVIDIA or AMD that has a driver.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gpus: Vec<String>,
-    /// The newest version of steps that its agent reads.
-    #[serde(default = "muster_types::StepsVersion::with_scripts")]
-    pub steps_version: muster_types::StepsVersion,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

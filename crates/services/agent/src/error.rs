@@ -44,6 +44,9 @@ impl AgentError {
             Self::StateDir { .. } | Self::IdentityRead { .. } => {
                 "check that the disk of the node is writable and has free space"
             }
+            Self::Applier { source: ApplyError::Migration(_) } => {
+                "the former agent can go on; correct the cause, such as a full disk, and upgrade again"
+            }
             Self::IdentityDamaged { .. } | Self::Key { .. } | Self::Applier { .. } => "replace the node",
             Self::Tls { .. } | Self::Tickets { .. } | Self::Boot { .. } | Self::Task => "",
         }

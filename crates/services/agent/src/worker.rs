@@ -48,7 +48,7 @@ const SOCKET: &str = "worker.sock";
 const ANSWER: Duration = Duration::from_secs(10);
 /// If no controller has asked for the worker for this long, it stops after its current tasks.
 const STOP_WITHOUT_CONTROLLER_AFTER: Duration = Duration::from_mins(5);
-/// How often the worker of an earlier agent is checked, which is not a child of this process.
+/// How often a worker is checked that was started before this agent, and so is not a child of this process.
 const POLL: Duration = Duration::from_millis(200);
 
 /// The kind of worker that the controller needs.

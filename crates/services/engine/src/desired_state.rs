@@ -64,7 +64,7 @@ pub trait DesiredState: Send + Sync {
     /// Renders the configuration of a node. Deterministic: the same members give the same result.
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault>;
 
-    /// The document as it was rendered before `docs/decisions/0032-templates.md`, if it can be determined.
+    /// The document by the template rules that `compile::migrations` knows, if it can be determined.
     fn render_as_before(&self, _node: &NodeName, _members: &Members) -> Option<Tree> {
         None
     }

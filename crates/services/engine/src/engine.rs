@@ -20,7 +20,7 @@ use crate::inspect::previews::Previews;
 use crate::inspect::survey::Surveyor;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
-use crate::node::earlier_rules::WithExecutedCommands;
+use crate::node::executed_commands::WithExecutedCommands;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;

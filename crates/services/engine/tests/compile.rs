@@ -4,6 +4,7 @@ mod compile {
     mod any;
     mod bad;
     mod common;
+    mod converted;
     mod good;
     mod guide;
     mod inventory;
@@ -14,7 +15,6 @@ mod compile {
     mod refusals;
     mod relations;
     mod released;
-    mod scripted;
     mod speed;
     mod templates;
     mod variables;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use muster_cloudinit::scripted::REMAINS;
+use muster_cloudinit::migrations::REMAINS;
 use muster_provider::ProviderError;
 use muster_ssh::install;
 use muster_ssh::{Session, SshError, Target};

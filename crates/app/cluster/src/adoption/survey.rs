@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cloudinit::migrations::convert;
 use muster_engine::CLUSTER_TAG;
 use muster_engine::compile::{Compiled, ListedHost};
 use muster_provider::{ClaimedHosts, HostClaim, ProviderError};
@@ -59,6 +60,8 @@ impl Survey {
         let mut applied = BTreeMap::new();
         for host in &self.claimed {
             let document = host.json::<JournalHead>(JOURNAL)?.map(|head| head.document);
+            // The agent may not have converted its journal yet.
+            let document = document.map(|text| convert(text.expose()).map_or(text, |it| Redacted::new(it.document)));
             applied.extend(host.claim.node.clone().zip(document.filter(|document| !document.expose().is_empty())));
         }
         Ok(applied)

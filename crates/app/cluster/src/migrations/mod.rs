@@ -10,6 +10,7 @@
 mod audit_log;
 pub(crate) mod former_state;
 mod key_holders;
+mod node_documents;
 pub mod preview;
 pub(crate) mod reaper;
 mod sentences;
@@ -35,6 +36,7 @@ const CLUSTER_STEPS: &[ClusterStep] = &[
     sentences::mark_failed_updates,
     sentences::list_failing_checks,
     key_holders::add_authors,
+    node_documents::convert_scripts,
 ];
 
 /// The steps for the documents that belong to no cluster. The same rules apply.

@@ -9,7 +9,7 @@ use muster_store::{Documents, NodeRecord};
 use muster_types::{NodeName, Phase, ResourceKind};
 
 /// Next to the keys. It exists only while it has entries.
-const NAME: &str = "backlog";
+pub(crate) const NAME: &str = "backlog";
 
 /// The entries that still apply to these nodes.
 pub fn read(pki: &Documents, records: &[NodeRecord]) -> Result<Backlog, Failure> {

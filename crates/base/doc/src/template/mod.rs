@@ -9,7 +9,7 @@ mod fault;
 mod foreign;
 pub mod jinja;
 mod layout;
-mod legacy;
+mod migrations;
 mod numbers;
 mod quote;
 pub mod recording;
@@ -59,7 +59,7 @@ pub struct Templates {
     environment: Environment<'static>,
     configure: Configure,
     prepared: usize,
-    /// Created on demand, to render templates by the older rules.
+    /// Created on demand, for `migrations`.
     before: OnceLock<Environment<'static>>,
 }
 
@@ -266,12 +266,6 @@ impl Templates {
         let mut diagnostics = Vec::new();
         let tree = self.render_part(&prepared.part, context, sources, &mut diagnostics);
         if diagnostics.is_empty() { Ok(tree) } else { Err(diagnostics) }
-    }
-
-    /// Renders by the rules that applied before `docs/decisions/0032-templates.md`. `None` if that fails.
-    pub fn render_as_before(&self, prepared: &Prepared, context: &Value) -> Option<Tree> {
-        let environment = self.before.get_or_init(|| legacy::environment(self.configure));
-        legacy::render(&prepared.tree, environment, context)
     }
 
     fn render_part(&self, part: &Part, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Tree {

@@ -1,5 +1,5 @@
 //! Provides the shell functions with which plans, agents and recipes read and change sshd, packages and SELinux. They also have
-//! to run on hosts without an agent, and under the agents of earlier releases.
+//! to run on hosts without an agent.
 
 use muster_types::shell::quote;
 use muster_types::{PlaceIdentity, host_facts};
@@ -23,8 +23,8 @@ pub const APT_OPTIONS: [&str; 5] = [
 /// Makes an sshd that systemd has started read its settings.
 pub const RELOAD_SSHD_UNIT: &str = "! $has_systemd || sshd_apply reload";
 
-/// What agents before 0.5 run for that. The hash of the step depends on it, so it stays as released.
-pub const RELEASED_SSHD_RELOAD: &str = "[ -d /run/systemd/system ] || exit 0\nfor unit in ssh sshd; do\n  \
+/// The text of the step that does that. No byte may change, since the hash of the step depends on it.
+pub const SSHD_RELOAD_STEP: &str = "[ -d /run/systemd/system ] || exit 0\nfor unit in ssh sshd; do\n  \
                           systemctl cat $unit >/dev/null 2>&1 || continue\n  \
                           if systemctl --quiet is-active $unit; then exec systemctl reload $unit; fi\n  \
                           exec systemctl try-restart $unit\ndone";

@@ -18,6 +18,18 @@ use crate::step::{Class, Step, StepHash};
 /// Longest name of a reload step.
 const NAME_LENGTH_MAX: usize = 64;
 
+/// The beginnings of commands that only make software read its files.
+const RELOADING: [&str; 8] = [
+    "nft -f ",
+    "nginx -s reload",
+    "nginx -t",
+    "sysctl ",
+    "systemctl daemon-reload",
+    "systemctl reload",
+    "systemctl restart ",
+    "systemctl try-",
+];
+
 /// A command that runs once at first, and again whenever one of its files has been written since its last run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reload {
@@ -112,6 +124,12 @@ impl Listed for Reload {
         let on_removal = self.runs_on_removal.then(|| Reaction::Command(Redacted::new(self.text.clone())));
         Some(Watcher { files: self.files.clone(), steps: self.installed.clone(), on_removal })
     }
+}
+
+/// Whether a reload is certain to be safe to repeat, and to have no lasting effect of its own.
+pub fn only_reloads(text: &str) -> bool {
+    let mut commands = text.split(['&', '|', ';', '\n']).map(str::trim).filter(|command| !command.is_empty());
+    commands.all(|command| RELOADING.iter().any(|start| command.starts_with(start)))
 }
 
 fn check_name(fields: &mut Fields, tree: &Tree, name: &str) {

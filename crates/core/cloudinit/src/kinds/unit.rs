@@ -10,12 +10,13 @@ use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Reaction, Watcher};
-use crate::scripted::UNWATCHED_DROP_IN;
 use crate::step::watched_steps;
 use crate::step::{Class, Step, StepHash};
 
 /// The folder for the unit files and drop-ins of administrators.
 const UNIT_FILES: &str = "/etc/systemd/system/";
+/// `registry/mirror-client` promises that Docker, and so its containers, are not restarted for this file.
+const UNWATCHED_DROP_IN: &str = "/etc/systemd/system/docker.service.d/registry-mirror.conf";
 /// The types of units that can have a file; see systemd.unit(5).
 const TYPES: [&str; 9] = ["service", "socket", "timer", "path", "target", "mount", "automount", "swap", "slice"];
 /// systemd allows 255 bytes, and the folder of drop-ins has a longer name.

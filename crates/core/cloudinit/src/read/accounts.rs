@@ -170,7 +170,7 @@ pub(crate) fn ssh_reload(before: &[Draft]) -> Option<Draft> {
     let kind = Reload {
         installed: Vec::new(),
         files: files.into_iter().collect(),
-        text: crate::host::RELEASED_SSHD_RELOAD.to_owned(),
+        text: crate::host::SSHD_RELOAD_STEP.to_owned(),
         timeout: None,
         watched: Vec::new(),
         runs_on_removal: false,

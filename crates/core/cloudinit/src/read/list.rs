@@ -4,17 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use muster_doc::{Tree, suggest};
-use muster_types::StepsVersion;
 
 use super::files;
 use super::plain_path;
 use super::script_keys::{timeout, undo};
-use crate::StepKind;
 use crate::access::lists_rights;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
 use crate::kinds::Listed;
 use crate::kinds::file::Owner;
+use crate::{STEPS_VERSION, StepKind};
 
 /// An entry of the list, with the keys that several kinds have.
 pub(crate) struct ListEntry<'a> {
@@ -99,8 +98,9 @@ pub(super) fn read(
     let mut keys = vec!["absent", "keep_going", "prune", "reload"];
     if let Some(version) = present(block, "version") {
         keys.extend(["steps", "version"]);
-        if fields.number(version, "`version`").is_some_and(|number| StepsVersion(number) > StepsVersion::CURRENT) {
-            fields.unsuitable(version, "these steps need a newer agent".to_owned(), "run `muster upgrade`");
+        if fields.number(version, "`version`").is_some_and(|number: u32| number > STEPS_VERSION) {
+            let message = "the list of steps has an unknown `version`".to_owned();
+            fields.unsuitable(version, message, &format!("write `version: {STEPS_VERSION}`"));
             return Vec::new();
         }
     }

@@ -40,6 +40,9 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
     if let Some(commit) = released {
         variables.push(("MUSTER_TEST_RELEASED", released::build(commit)?.program));
     }
+    for commit in tests.further_releases {
+        released::build(commit)?;
+    }
     if tests.needs_arm64 {
         variables.push(("MUSTER_TEST_ARM64", dist::cross_build(Architecture::named("arm64")?)?));
     }

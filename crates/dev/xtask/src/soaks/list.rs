@@ -146,10 +146,15 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "released-agents",
-        what: "Lets version 0.4 set up units and software on a used host, and then edits, upgrades, reboots, rolls back \
-               and removes them with today's program. The upgrade must restart nothing.",
+        what: "Lets versions 0.3 and 0.4 set up units, software, files and a user on a used host, in one test with a later \
+               upgrade to 0.5. One `up` of today's program then upgrades the host, which must restart nothing. Edits, a \
+               rollback and a removal follow.",
         sources: &[PROGRAM, HOSTS, &["crates/muster/tests/ssh_hosts"]],
-        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["steps::released::"]).with_released("4548ccf4")),
+        work: Work::Tests(
+            Tests::new("--workspace --test ssh_hosts", &["steps::released::"])
+                .with_released("4548ccf4")
+                .with_further_releases(&["ad2c402", "0feac4ab"]),
+        ),
     },
     Soak {
         name: "recipe-edits",

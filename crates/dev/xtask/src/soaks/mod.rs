@@ -56,6 +56,8 @@ pub struct Tests {
     pub packages: &'static [&'static str],
     /// The commit whose program the tests get in `MUSTER_TEST_RELEASED`.
     pub released: Option<&'static str>,
+    /// Further commits, whose programs are built beside that one.
+    pub further_releases: &'static [&'static str],
     /// Whether they get a build for arm64 in `MUSTER_TEST_ARM64`.
     pub needs_arm64: bool,
     concurrency: Concurrency,
@@ -69,6 +71,7 @@ impl Tests {
             at_once: None,
             packages: &[],
             released: None,
+            further_releases: &[],
             needs_arm64: false,
             concurrency: Concurrency::Any,
         }
@@ -101,6 +104,10 @@ impl Tests {
 
     const fn with_released(self, commit: &'static str) -> Self {
         Self { released: Some(commit), ..self }
+    }
+
+    const fn with_further_releases(self, commits: &'static [&'static str]) -> Self {
+        Self { further_releases: commits, ..self }
     }
 }
 

@@ -1,109 +1,132 @@
-//! A host whose units and software version 0.4 has set up with scripts.
+//! Hosts whose units and software the agents of earlier releases have set up with scripts.
 
-use muster_testkit::{SshHosts, install_released, replace_program};
+use muster_testkit::{SshHosts, install_release, replace_program};
 
 use super::UNIT;
 use crate::lab::{Lab, TRACES, assert_says};
 
-const SITE: &str = "/etc/nginx/conf.d/tools.conf";
-const GROUP: &str = "recipe: tools, cloud_init: { runcmd: [echo command >> /srv/runs] }";
-/// Changes when a unit restarts, a command runs or software is installed.
-const HISTORY: &str =
-    "systemctl show -P InvocationID app nginx; cat /srv/runs; stat -c %z /opt/app/bin/app /opt/env/pyvenv.cfg";
+const V0_3: &str = "ad2c402";
+const V0_4: &str = "4548ccf4";
+const V0_5: &str = "0feac4ab";
 
-fn write_recipe(lab: &Lab, version: u8, more_units: &str) {
-    let units =
-        format!("units: {{ app: {{ before: echo start >> /srv/runs }}, nginx: {{ files: [{SITE}] }}, {more_units} }}");
+const SITE: &str = "/etc/nginx/conf.d/tools.conf";
+const GROUP: &str = "recipe: tools, cloud_init: { runcmd: [echo command >> /srv/runs], \
+                     write_files: [{ path: /etc/issue.net, content: ours }], \
+                     users: [{ name: guest, ssh_authorized_keys: [ssh-ed25519 AAAAguest] }] }";
+/// Changes when a unit restarts, a command runs or software is installed.
+const HISTORY: &str = "systemctl show -P InvocationID app nginx; cat /srv/runs; \
+                       stat -c %z /opt/app/bin/app /opt/env/pyvenv.cfg /opt/env/requirements.txt /etc/apt/keyrings/vendor.asc";
+const SCRIPTS: &str = "find /etc/muster -type f";
+
+fn write_recipe(lab: &Lab, version: u8) {
+    let units = format!("units: {{ app: {{ before: echo start >> /srv/runs }}, nginx: {{ files: [{SITE}] }} }}");
     let files = [("/etc/systemd/system/app.service", UNIT), (SITE, "server { listen 8081; }")];
     lab.recipe("tools", &format!("{}\n{units}", lab.software(version)), &files);
 }
 
-/// Runs the test with today's program, and the released agent.
-fn after_released_up(test: impl FnOnce(&Lab)) {
+/// Writes a file that all releases can read.
+fn describe(lab: &Lab, keys: &str) {
+    let secrets = format!("secrets: {{ sudo: {{ command: echo {} }} }}", lab.hosts.password());
+    lab.describe_with(&secrets, "sudo_password: sudo", &format!("hosts: [a1], {keys}"));
+}
+
+fn up(lab: &Lab, keys: &str) {
+    describe(lab, keys);
+    lab.muster("up --yes").success();
+}
+
+/// The first release configures the host, and each further one upgrades its agent. Then one `up` of today's program
+/// upgrades it, which must disturb nothing, and the test runs.
+fn after_upgrade(releases: &[&str], test: impl FnOnce(&Lab)) {
     let folder = tempfile::tempdir().unwrap();
-    let program = install_released(folder.path());
+    let program = install_release(releases[0], folder.path());
     let lab = Lab::with_program(SshHosts::used(1, &crate::program()), &program);
     lab.publish_software();
-    write_recipe(&lab, 1, "");
-    lab.up_with(GROUP).success();
+    lab.hosts.run("a1", "echo theirs > /etc/issue.net");
+    write_recipe(&lab, 1);
+    up(&lab, GROUP);
+    for release in &releases[1..] {
+        let folder = tempfile::tempdir().unwrap();
+        replace_program(&install_release(release, folder.path()), &program);
+        lab.muster("upgrade --yes").success();
+        up(&lab, GROUP);
+    }
+    assert_eq!(lab.ask("grep -c /etc/muster/units/app /var/lib/muster/apply/journal | grep -vcx 0"), "1");
+    let history = lab.ask(HISTORY);
+
     replace_program(&crate::program(), &program);
-    assert_says(&lab.muster("plan --detailed-exitcode").success(), &["Nothing to do"]);
+    let plan = lab.muster("plan --diff").success();
+    for step in ["units[", "archives[", "pip[", "repositories[", "runcmd[", "reload["] {
+        assert!(!plan.stdout.contains(step), "{plan}");
+    }
+    lab.muster("up --yes").success();
+    assert_eq!(lab.ask(HISTORY), history);
+    assert_eq!(lab.ask(&format!("{SCRIPTS}; ls -d /var/lib/muster/*migrat*")), "/var/lib/muster/migrated");
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("drift").success();
     test(&lab);
 }
 
-#[test]
-#[ignore = "soak released-agents"]
-fn an_upgrade_restarts_nothing_and_earlier_versions_return() {
-    after_released_up(|lab| {
-        lab.hosts.run("a1", "touch /etc/apt/apt.conf.d/99needrestart");
-        lab.describe_used(&format!("hosts: [a1], {GROUP}, packages: [further]"));
-        assert_says(&lab.muster("plan"), &["may restart any service"]);
-        lab.describe_used(&format!("hosts: [a1], {GROUP}"));
+fn edit_roll_back_and_leave(lab: &Lab) {
+    let history = lab.ask(HISTORY);
+    describe(lab, &GROUP.replace("runs]", "runs, exit 1]"));
+    assert_ne!(lab.muster("up --yes").code, 0);
+    up(lab, &format!("{GROUP}, files: {{ /etc/motd: edited }}"));
+    assert_eq!(lab.ask(HISTORY), history);
 
-        write_recipe(lab, 2, "cron: { state: stopped }");
-        assert_says(&lab.muster("up --yes"), &["need an agent of version 0.5", "nothing was changed"]);
-        write_recipe(lab, 2, "");
-        lab.muster("up --yes").success();
-        let versions = || lab.ask("/opt/app/bin/app; /opt/env/bin/python -m tool");
-        assert_eq!(versions(), "2 2");
+    let versions = || lab.ask("/opt/app/bin/app; /opt/env/bin/python -m tool");
+    write_recipe(lab, 2);
+    up(lab, GROUP);
+    assert_eq!(versions(), "2 2");
+    lab.muster("rollback 1 --yes").success();
+    assert_eq!(versions(), "1 1");
 
-        let history = lab.ask(HISTORY);
-        lab.muster("upgrade --yes").success();
-        assert_says(&lab.muster("up --yes").success(), &["Nothing to do"]);
-        lab.muster("drift").success();
-        assert_ne!(lab.up_with(&GROUP.replace("runs]", "runs, exit 1]")).code, 0);
-        lab.up_with(&format!("{GROUP}, files: {{ /etc/motd: edited }}")).success();
-        assert_eq!(lab.ask(HISTORY), history);
-        assert_eq!(lab.ask("find /etc/muster -type f"), "");
+    lab.muster("down --yes").success();
+    lab.wait_for_sites("");
+    assert_eq!(
+        lab.ask(&format!("systemctl is-active app nginx; cat /etc/issue.net; {TRACES}")),
+        "inactive active theirs /var/lib/muster-setup"
+    );
+}
 
-        lab.hosts.host("a1").reboot();
-        assert_eq!(lab.ask("systemctl is-active app nginx"), "active active");
+fn reboot_and_remove_everything(lab: &Lab) {
+    lab.hosts.host("a1").reboot();
+    assert_eq!(lab.ask("systemctl is-active app nginx"), "active active");
 
-        lab.muster("rollback 1 --yes").success();
-        assert_eq!(versions(), "1 1");
-        lab.muster("down --yes").success();
-        lab.wait_for_sites("");
-        assert_eq!(
-            lab.ask(&format!("systemctl is-active app nginx; {TRACES}")),
-            "inactive active /var/lib/muster-setup"
-        );
-    });
+    up(lab, "");
+    lab.wait_for_sites("");
+    assert_eq!(lab.ask("find /etc -name 'vendor.*' -o -name muster-configured.conf -o -path '/etc/muster/*'"), "");
+    assert_eq!(lab.ask("cat /etc/issue.net; grep -rl AAAAguest /home"), "theirs");
+    assert_eq!(
+        lab.ask("systemctl restart nginx; systemctl is-active app nginx; /opt/app/bin/app"),
+        "inactive active 1"
+    );
+    assert_says(
+        &lab.muster("node kept ls *"),
+        &["archive:/opt/app", "pip:/opt/env", "without recording", "user:guest"],
+    );
 }
 
 #[test]
 #[ignore = "soak released-agents"]
-fn the_released_program_can_return_and_repeats_nothing() {
-    after_released_up(|lab| {
-        lab.muster("upgrade --yes").success();
-        lab.up_with(&format!("{GROUP}, files: {{ /etc/motd: edited }}")).success();
-        let history = lab.ask(HISTORY);
-        lab.up_with(GROUP).success();
-
-        let folder = tempfile::tempdir().unwrap();
-        replace_program(&install_released(folder.path()), lab.sandbox.program());
-        lab.up_with(&GROUP.replace("runs]", "runs, echo further >> /srv/later]")).success();
-        assert_eq!(lab.ask(HISTORY), history);
-        assert_eq!(lab.ask("cat /srv/later"), "further");
-        lab.muster("plan --detailed-exitcode").success();
-        lab.muster("down --yes").success();
-    });
+fn a_host_of_0_3_is_upgraded_and_undoes_its_configuration() {
+    after_upgrade(&[V0_3], reboot_and_remove_everything);
 }
 
 #[test]
 #[ignore = "soak released-agents"]
-fn what_the_released_agent_has_configured_can_be_removed() {
-    after_released_up(|lab| {
-        lab.muster("upgrade --yes").success();
-        lab.hosts.host("a1").reboot();
-        assert_eq!(lab.ask("systemctl is-active app nginx"), "active active");
+fn a_host_of_0_4_is_upgraded_and_undoes_its_configuration() {
+    after_upgrade(&[V0_4], reboot_and_remove_everything);
+}
 
-        lab.up_with("").success();
-        lab.wait_for_sites("");
-        assert_eq!(lab.ask("find /etc -name 'vendor.*' -o -name muster-configured.conf -o -path '/etc/muster/*'"), "");
-        assert_eq!(
-            lab.ask("systemctl restart nginx; systemctl is-active app nginx; /opt/app/bin/app"),
-            "inactive active 1"
-        );
-        assert_says(&lab.muster("node kept ls *"), &["archive:/opt/app", "pip:/opt/env", "an earlier version"]);
-    });
+#[test]
+#[ignore = "soak released-agents"]
+fn a_host_of_0_4_is_upgraded_and_returns_to_its_first_version() {
+    after_upgrade(&[V0_4], edit_roll_back_and_leave);
+}
+
+#[test]
+#[ignore = "soak released-agents"]
+fn a_host_of_0_5_that_still_has_scripts_is_upgraded_and_undoes_its_configuration() {
+    after_upgrade(&[V0_4, V0_5], reboot_and_remove_everything);
 }

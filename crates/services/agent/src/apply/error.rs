@@ -7,6 +7,8 @@ use muster_api::ApiError;
 use muster_api::lineage::LastRun;
 use muster_types::Generation;
 
+use crate::MigrationError;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     #[error("cannot open the record of the configuration in {}", path.display())]
@@ -15,6 +17,8 @@ pub enum ApplyError {
         #[source]
         source: io::Error,
     },
+    #[error(transparent)]
+    Migration(#[from] MigrationError),
     #[error("the configuration has no step `{step}`")]
     NoStep { step: String },
 }

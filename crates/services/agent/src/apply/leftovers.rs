@@ -1,4 +1,4 @@
-//! Ends processes of a node's configuration that were left running when an earlier agent was killed.
+//! Ends processes of a node's configuration that were left running when the agent was killed.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Worker {
             }
             wait_for(process, ticks, LEFTOVER_WAIT, || {
                 if let Err(error) = muster_sys::session::kill_group(process) {
-                    tracing::warn!(%error, "cannot kill a process of an earlier agent");
+                    tracing::warn!(%error, "cannot kill a process that a killed agent has left");
                 }
             })
             .await;

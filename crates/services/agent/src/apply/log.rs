@@ -41,15 +41,15 @@ pub(super) struct Line {
 
 /// The folder of all logs.
 #[derive(Debug, Clone)]
-pub(super) struct Logs(PathBuf);
+pub(crate) struct Logs(PathBuf);
 
 impl Logs {
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(crate) fn new(folder: PathBuf) -> Self {
         Self(folder)
     }
 
     /// Ids contain slashes and can be long, so folders are named after their hash.
-    fn folder(&self, step: &str) -> PathBuf {
+    pub(crate) fn folder(&self, step: &str) -> PathBuf {
         let hash = Sha256::digest(step.as_bytes());
         self.0.join(hex::encode(&hash[..12]))
     }

@@ -16,7 +16,7 @@ mod error;
 mod journal;
 mod leftovers;
 mod limit;
-mod log;
+pub(crate) mod log;
 mod plan;
 mod preview;
 mod progress;
@@ -28,7 +28,7 @@ pub(crate) mod routes;
 mod services;
 mod shell;
 mod step_runner;
-mod steps;
+pub(crate) mod steps;
 mod subprocess;
 mod terminate;
 mod trial;
@@ -56,6 +56,7 @@ pub(crate) use steps::{Declared, is_guarded_folder, make_folder};
 pub(crate) use subprocess::run_briefly;
 
 use crate::certificates::CertificateStore;
+use crate::migrations;
 
 use journal::{Done, Facts, Journal};
 use log::Logs;
@@ -98,6 +99,8 @@ pub struct Applier {
 struct Shared {
     machine: Machine,
     logs: Logs,
+    /// The folder of the whole agent.
+    state_dir: PathBuf,
     /// Contains the journal and all other files of the applier.
     folder: PathBuf,
     /// Contains scripts, and the state that shells pass on to later ones.
@@ -190,6 +193,8 @@ impl Shared {
 impl Applier {
     /// Opens the journal of the node and continues with an unfinished document. Needs a tokio runtime.
     pub fn open(config: ApplierConfig, supervisor: Supervisor) -> Result<Self, ApplyError> {
+        migrations::before_start(&Machine::new(config.root.clone(), config.node.clone()), &config.state_dir)?;
+
         let folder = config.state_dir.join("apply");
         let failed = |source: io::Error| ApplyError::Open { path: folder.clone(), source };
         let scratch = folder.join("shell");
@@ -203,6 +208,7 @@ impl Applier {
             machine: Machine::new(config.root, config.node),
             logs: Logs::new(folder.join("logs")),
             scratch,
+            state_dir: config.state_dir,
             folder: folder.clone(),
             power: folder.join("power.json"),
             services: folder.join("services.json"),
@@ -224,21 +230,10 @@ impl Applier {
         });
         shared.read_barred();
         steps::needrestart::exempt_agent(&shared.machine);
-        if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
-            tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
-        }
         if let Err(error) = removal::take_over(&shared.machine, &folder) {
             tracing::error!(error = error.one_line(), "cannot read the records of this host's former node");
         }
-        let earlier = text.as_deref().and_then(|text| parse_document(text).ok()).unwrap_or_default();
-        if let Err(error) = steps::undo::record_earlier_steps(&shared.machine, &earlier.steps) {
-            tracing::error!(error = error.one_line(), "cannot record the changes of an earlier version");
-        }
-        if let Err(error) = shared.journal(|journal| steps::scripted::adopt(&shared.machine, journal, &earlier)) {
-            tracing::error!(error = error.one_line(), "cannot record the units and the software of an earlier version");
-        }
         if let Some(text) = text {
-            shared.import_grants(&text);
             shared.reserve_space();
             shared.continue_from_journal(&text);
             let examining = Arc::clone(&shared);
@@ -266,7 +261,7 @@ impl Applier {
         if offered < newest { Err(ApplyRefusal::Stale { offered, newest }) } else { Ok(()) }
     }
 
-    /// Like `check`, and also records the generation, so that older owners are rejected from now on.
+    /// Like `check`, and also records the generation, so that previous owners are rejected from now on.
     pub fn check_generation(&self, offered: Generation) -> Result<(), ApplyRefusal> {
         self.check(offered)?;
         self.shared.journal(|journal| journal.raise(offered)).map_err(ApplyRefusal::Journal)
@@ -412,7 +407,7 @@ impl Shared {
         let mut document = match parse_document(text) {
             Ok(document) => document,
             Err(findings) => {
-                // Another version of the agent accepted it. It stays in effect until the next document arrives.
+                // It stays in effect until the next document arrives.
                 tracing::error!(findings = ?plan::messages(text, &findings), "cannot parse the document on disk");
                 return;
             }

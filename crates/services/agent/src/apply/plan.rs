@@ -1,7 +1,6 @@
 //! Compares a new document with the steps that are already done on this node.
 
-use muster_cloudinit::scripted::{has_two_ids, is_generated};
-use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align, items};
+use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;
@@ -15,8 +14,7 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
     let is_matched_by_id = |step: &&Step| !matches!(step.kind, StepKind::Command(_)) && addition(step).is_none();
     let states = new.steps.iter().filter(is_matched_by_id);
     let record_of = |step: &Step| {
-        let by_hash = || facts.done.values().find(|done| done.hash == step.hash.as_str());
-        let done = facts.done.get(step.id.as_str()).or_else(|| has_two_ids(step).then(by_hash)?)?;
+        let done = facts.done.get(step.id.as_str())?;
         Some(Done { id: step.id.to_string(), carried: true, ..done.clone() })
     };
     let mut carried: Vec<Done> = states.filter_map(record_of).collect();
@@ -150,14 +148,7 @@ pub(super) fn notes(facts: &Facts, new: &CloudConfig) -> Vec<Started> {
 
 /// Messages about steps that were done on the node but are no longer in the document.
 pub(super) fn left_over(facts: &Facts, old: &[Step], new: &CloudConfig) -> Vec<String> {
-    let wanted = items(&new.steps);
-    let is_converted = |step: &Step| {
-        step.file().is_some_and(|path| is_generated(path))
-            || has_two_ids(step) && step.effects().iter().any(|effect| wanted.contains(&effect.item))
-    };
-    let gone = old
-        .iter()
-        .filter(|step| step.class == Class::Converge && new.step(step.id.as_str()).is_none() && !is_converted(step));
+    let gone = old.iter().filter(|step| step.class == Class::Converge && new.step(step.id.as_str()).is_none());
     gone.map(|step| step.id.as_str())
         .filter(|id| facts.done.contains_key(*id) && !new.prunes)
         .filter_map(|id| {

@@ -8,25 +8,24 @@ use muster_types::NodeName;
 
 use super::journal::Journal;
 use super::removal::{Handover, List, Transition};
+use super::steps::Machine;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
-use super::steps::{Machine, scripted};
+use crate::migrations;
 
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
 pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, String> {
     let machine = Machine::new("/".into(), NodeName::new("host").expect("it is a valid name"));
-    // Without the document, more files count as changed by others, and are kept.
-    let folder = Path::new("/var/lib/muster/apply");
-    let (mut journal, text) = Journal::open(folder).map(|(journal, text)| (Some(journal), text)).unwrap_or_default();
-    undo::import(&machine, text.as_deref()).map_err(|error| error.one_line())?;
+    let state_dir = Path::new("/var/lib/muster");
+    migrations::before_leaving(&machine, state_dir).map_err(|error| error.to_string())?;
     if shared == SharedFiles::Undecided && undo::has_shared_files(&machine).map_err(|error| error.one_line())? {
         return Ok(None);
     }
 
+    // Without the document, more files count as changed by others, and are kept.
+    let folder = &state_dir.join("apply");
+    let (facts, text) =
+        Journal::open(folder).map(|(journal, text)| (journal.facts().clone(), text)).unwrap_or_default();
     let document = text.and_then(|text| parse_document(&text).ok()).unwrap_or_default();
-    if let Some(journal) = &mut journal {
-        scripted::adopt(&machine, journal, &document).map_err(|error| error.one_line())?;
-    }
-    let facts = journal.map(|journal| journal.facts().clone()).unwrap_or_default();
     let steps = document.steps;
     let earlier = List::read(folder).map_err(|error| muster_stdx::chain(&error))?;
     let nothing = CloudConfig { prunes: true, ..CloudConfig::default() };
@@ -42,7 +41,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
-    crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
+    crate::certificates::remove_all(state_dir, Path::new("/")).await?;
     restored.note(crate::resources::backups::remove_leftovers(Path::new("/")).err().map(|error| error.to_string()));
 
     restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;

@@ -253,7 +253,7 @@ fn log_refusal(error: &ApplyError) -> Refusal {
         ApplyError::NoStep { .. } => {
             Refusal::new(StatusCode::NOT_FOUND, "no_step", chain(error)).hint("omit the step to see all lines")
         }
-        ApplyError::Open { .. } => {
+        ApplyError::Open { .. } | ApplyError::Migration(_) => {
             Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "logs", chain(error)).hint("check the disk of the node")
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_api::{ConfigPhase, StepOutcome};
-use muster_cloudinit::scripted::Setup;
+use muster_cloudinit::setup::Setup;
 use muster_cloudinit::{Class, CloudConfig, Execution, PowerState, Purpose, Section, Step, StepId, StepKind};
 use tokio_util::sync::CancellationToken;
 

@@ -192,7 +192,7 @@ impl Vpn {
 
     async fn supervise(self: Arc<Self>) -> Result<(), Infallible> {
         let (mut config, mut backoff) = (self.config.subscribe(), Backoff::new(CHECK_EVERY, PAUSE_LONGEST));
-        // Also compares a process that an earlier agent has started with the settings and the version.
+        // Also compares a process that was started before this agent, with the settings and the version.
         let mut is_checked = false;
         let mut asked_at = Instant::now();
         while config.wait_for(Option::is_some).await.is_ok() {

@@ -85,11 +85,6 @@ pub struct NodeValue {
 const NODE_KEYS: &[&str] = &["name", "group", "index", "id", "address", "addresses", "facts"];
 
 impl NodeValue {
-    /// A machine that has not joined yet gets this version of the agent.
-    pub(super) fn steps_version(&self) -> muster_types::StepsVersion {
-        self.facts.as_ref().map(|facts| facts.steps_version).unwrap_or_default()
-    }
-
     pub(super) fn new(name: NodeName, member: &Member, view: &ClusterView) -> Self {
         let Member { group, addresses, facts, values } = member.clone();
         Self {
@@ -603,17 +598,13 @@ impl Object for FactsValue {
             "kernel" => pick(|facts| Value::from(facts.kernel.as_str())),
             "system" => pick(|facts| Value::from(system_of(facts).0)),
             "version" => pick(|facts| Value::from(system_of(facts).1)),
-            "hostname" | "family" | "codename"
-                if self.0.steps_version() == muster_types::StepsVersion::with_scripts() =>
-            {
-                Some(
-                    error_with_hint(
-                        format!("the agent of {} does not report `{key}`", self.0.name),
-                        "run `muster upgrade`",
-                    )
-                    .into(),
+            "hostname" | "family" | "codename" if self.0.facts.as_ref().is_some_and(lacks_names) => Some(
+                error_with_hint(
+                    format!("the agent of {} has not reported `{key}`", self.0.name),
+                    "run `muster upgrade`",
                 )
-            }
+                .into(),
+            ),
             "hostname" => pick(|facts| Value::from(facts.hostname.as_str()))
                 .filter(Value::is_true)
                 .or_else(|| Some(self.0.name.as_str().into())),
@@ -642,4 +633,9 @@ fn system_of(facts: &NodeFacts) -> (&str, &str) {
     } else {
         facts.os.split_once(' ').unwrap_or((&facts.os, ""))
     }
+}
+
+/// Whether a machine has reported its facts without its names, which must not be guessed then. Placeholders have no kernel.
+fn lacks_names(facts: &NodeFacts) -> bool {
+    !facts.kernel.is_empty() && facts.hostname.is_empty() && facts.family.is_empty()
 }

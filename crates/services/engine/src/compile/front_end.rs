@@ -41,7 +41,7 @@ pub struct NodeRequest<'a> {
     pub cluster: &'a Arc<ClusterView>,
     /// The files that were read for the cluster.
     pub sources: &'a SourceMap,
-    /// Whether to use the template rules from before `docs/decisions/0032-templates.md`.
+    /// Whether to use the template rules that `migrations` knows.
     pub as_before: bool,
 }
 

@@ -18,6 +18,7 @@ mod ids;
 mod layers;
 mod load;
 mod merge;
+pub(crate) mod migrations;
 mod placement;
 mod render;
 mod secrets;

@@ -21,8 +21,6 @@ pub struct NodeValues {
     pub placeholder: Option<String>,
     pub surveyed: Arc<Surveyed>,
     pub addresses: OtherAddresses,
-    /// The hash of its recorded document, unless that is known to have a versioned list of steps.
-    pub unversioned_document: Option<String>,
 }
 
 /// What the surveys of recipes have decided for a node, keyed by `RECIPE/NAME`.
@@ -47,18 +45,13 @@ impl NodeValues {
         Self {
             known,
             placeholder: None,
-            unversioned_document: None,
             addresses: addresses.unwrap_or_default(),
             surveyed: Arc::new(surveyed.unwrap_or_default()),
         }
     }
 
     pub(crate) fn of_record(record: &NodeRecord) -> Self {
-        // A wrong guess only costs a second rendering, or a run that changes nothing.
-        let is_versioned =
-            record.document.as_ref().is_some_and(|text| text.expose().contains("\nmuster:\n  version: "));
-        let unversioned_document = record.document_hash.clone().filter(|_| !is_versioned);
-        Self { unversioned_document, ..Self::of(record.values.clone()) }
+        Self::of(record.values.clone())
     }
 
     pub fn placeholders(text: &str) -> Self {

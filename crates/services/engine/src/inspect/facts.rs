@@ -22,9 +22,7 @@ use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
 use crate::members::vpn::other_addresses;
-use crate::node::config_diff::between;
-use crate::node::config_diff::in_place;
-use crate::node::earlier_rules::{Rendering, cause_of_difference};
+use crate::node::config_diff::{CHANGED, between, in_place};
 
 /// What provider, store and agents report.
 #[derive(Clone, Copy)]
@@ -227,7 +225,7 @@ pub(crate) fn facts(
                 known.followers.insert(node.name.clone(), rendered.left_out);
                 change
             }
-            Ok(rendered) => comparison.now(&rendered, &known.members),
+            Ok(rendered) => comparison.now(&rendered),
             Err(RenderFault::Waiting(waits_for)) => Change::Unknown { waits_for },
             Err(RenderFault::Bad(diagnostics)) => {
                 return Err(EngineError::Render { node: node.name.clone(), diagnostics });
@@ -262,9 +260,8 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn now(&self, rendered: &Rendered, members: &Members) -> Change {
-        let rendering = Rendering { desired_state: self.desired_state, node: self.node, members };
-        let change = change(rendered, self.record, self.status, || cause_of_difference(rendering, self.record));
+    fn now(&self, rendered: &Rendered) -> Change {
+        let change = change(rendered, self.record, self.status);
         let is_edit =
             matches!(change, Change::Replace { .. }) && rendered.origins.edits_in_place && !self.is_unattended;
         let applied = self.record.and_then(|record| record.document.as_ref()).filter(|_| is_edit);
@@ -282,12 +279,12 @@ impl Comparison<'_> {
             };
             nodes.insert(name.clone(), fate);
         }
-        let mut now = self.now(rendered, &known.members);
+        let mut now = self.now(rendered);
         let all = with(&known.members, &known.leaving);
         let render = |members: &Members| self.desired_state.render(self.node, members).ok();
         if let Some(before) = render(&all).filter(|before| before.hash != rendered.hash && now != Change::None) {
             // Its configuration still contains the nodes that will be removed.
-            now = self.now(&before, &known.members);
+            now = self.now(&before);
             for name in known.leaving.keys() {
                 let mut without = all.clone();
                 without.0.remove(name);
@@ -310,19 +307,14 @@ fn with(members: &Members, leaving: &BTreeMap<NodeName, Member>) -> Members {
 }
 
 /// Compares the configuration that the node should have with that of its agent and with the record.
-fn change(
-    rendered: &Rendered,
-    record: Option<&NodeRecord>,
-    status: Option<&StatusReply>,
-    cause: impl Fn() -> &'static str,
-) -> Change {
+fn change(rendered: &Rendered, record: Option<&NodeRecord>, status: Option<&StatusReply>) -> Change {
     let recorded = record.and_then(|record| {
         record.document_hash.as_deref().zip(record.document.as_ref().map(|text| text.expose().as_str()))
     });
     let Some(status) = status else {
         return match recorded {
             Some((hash, _)) if hash == rendered.hash => Change::None,
-            Some((_, document)) => between(document, &rendered.document, cause()),
+            Some((_, document)) => between(document, &rendered.document),
             None => apply("no configuration is recorded for it"),
         };
     };
@@ -338,8 +330,8 @@ fn change(
         (true, ConfigPhase::Applying) => apply("its configuration is being applied"),
         (false, _) => match recorded {
             Some((hash, _)) if hash == rendered.hash => apply("an earlier run has left another configuration on it"),
-            Some((_, document)) => between(document, &rendered.document, cause()),
-            None => apply(cause()),
+            Some((_, document)) => between(document, &rendered.document),
+            None => apply(CHANGED),
         },
     }
 }

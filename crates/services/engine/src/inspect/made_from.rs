@@ -12,13 +12,12 @@ pub(crate) fn is_as_wanted(node: &DesiredNode, machine: Option<&Machine>, record
     if let Some(place) = machine.and_then(|machine| machine.tags.get(muster_provider::LISTED_AS_TAG)) {
         return node.settings.as_ref().and_then(muster_provider::listed_as).as_ref() == Some(place);
     }
-    let before = node.parts.released_hash(&node.size);
-    if made_from(machine, recorded).any(|hash| hash == node.machine_hash || Some(hash) == before.as_deref()) {
+    if made_from(machine, recorded).any(|hash| hash == node.machine_hash) {
         return true;
     }
     let none = Tags::new();
-    let mut earlier = node.parts.hashes_with_tags(&node.size, machine.map_or(&none, |machine| &machine.tags));
-    earlier.any(|earlier| made_from(machine, recorded).any(|hash| hash == earlier))
+    let mut equivalent = node.parts.equivalent_hashes(&node.size, machine.map_or(&none, |machine| &machine.tags));
+    equivalent.any(|other| made_from(machine, recorded).any(|hash| hash == other))
 }
 
 /// The hashes of the machine's definition in its record and in its tag. After a crash between the provider call and the

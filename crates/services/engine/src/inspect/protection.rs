@@ -17,7 +17,7 @@ use crate::inspect::observe::{Observation, volumes_of};
 ///
 /// `desired` may be any node of the same group.
 pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
-    // Version 0.3 cleared `keep` when a recipe left, but kept its claims until a configuration had succeeded.
+    // The claims of a recipe that has left protect the machine by themselves, whatever `keep` of the record says.
     let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
     record.keep || desired.keep || has_left_data
 }

@@ -238,7 +238,6 @@ impl RunState {
         // What the plan has decided holds for the whole run.
         values.surveyed =
             members.0.get(node).map(|member| std::sync::Arc::clone(&member.values.surveyed)).unwrap_or_default();
-        values.unversioned_document = members.0.get(node).and_then(|member| member.values.unversioned_document.clone());
         values.addresses = members.0.get(node).map(|member| member.values.addresses).unwrap_or_default();
         // Changing the members copies them, and most nodes have no values.
         let Some(before) = members.0.get(node).map(|member| &member.values).filter(|before| **before != values) else {

@@ -1,36 +1,34 @@
 //! Compares a new document with the one that a node has applied, and decides what has to be done. Pure.
 
 use muster_cloudinit::{
-    Change as Difference, CloudConfig, Grant, diff, parse_document, read_document, revoked, with_past,
+    Change as Difference, CloudConfig, Grant, diff, document_hash, parse_document, read_document, revoked, with_past,
 };
 use muster_doc::{SourceMap, Tree, parse};
 use muster_plan::Change;
 use muster_types::NodeName;
-use sha2::{Digest as _, Sha256};
 
 use crate::agents::link::Replies;
 
 /// Whether the node has this document already. Its record may be older, after a killed run or a restore.
 pub(crate) fn has_document(replies: &Replies, node: &NodeName, document: &str) -> bool {
     let config = replies.get(node).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
-    config.is_some_and(|config| config.hash == hex::encode(Sha256::digest(document)))
+    config.is_some_and(|config| config.hash == document_hash(document))
 }
 
 /// The usual reason for configuring a node again.
 pub(crate) const CHANGED: &str = "its configuration changed";
 
-/// Compares the document that was applied with the one that is wanted. `cause` is the reason unless the
-/// comparison finds a more specific one.
-pub(crate) fn between(applied_text: &str, wanted_text: &str, cause: &str) -> Change {
+/// Compares the document that was applied with the one that is wanted.
+pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
     let (Ok(applied), Ok(wanted)) = (parse_document(applied_text), parse_document(wanted_text)) else {
         // The agent will report the error.
-        return Change::Apply { steps: Vec::new(), reason: cause.to_owned() };
+        return Change::Apply { steps: Vec::new(), reason: CHANGED.to_owned() };
     };
     let revocation = revocation(&revoked(&applied.steps, &wanted.steps));
     match diff(&applied, &wanted) {
         Difference::None => {
             let reason = if applied.prunes || wanted.prunes {
-                cause
+                CHANGED
             } else if applied.steps.iter().any(|step| wanted.step(step.id.as_str()).is_none()) {
                 "steps were removed from its configuration; their results are kept"
             } else {
@@ -39,7 +37,7 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str, cause: &str) -> Cha
             Change::Apply { steps: Vec::new(), reason: revocation.unwrap_or_else(|| reason.to_owned()) }
         }
         Difference::Converge(steps) => {
-            Change::Apply { steps: message(&steps), reason: revocation.unwrap_or_else(|| cause.to_owned()) }
+            Change::Apply { steps: message(&steps), reason: revocation.unwrap_or_else(|| CHANGED.to_owned()) }
         }
         Difference::Replace { steps, reason } => {
             let possible = possible(applied_text, wanted_text).and_then(|(tree, _)| read_document(&tree).ok());

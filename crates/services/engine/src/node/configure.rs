@@ -22,7 +22,7 @@ use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::config_diff::{EDITED_COMMANDS, has_document, possible};
 use crate::node::context::{NodeRun, Source};
-use crate::node::earlier_rules::{Rendering, as_run};
+use crate::node::executed_commands::{Rendering, as_run};
 use crate::node::from_owner::{downloads, packages};
 use crate::node::name_list::some;
 use crate::node::volumes::presence;

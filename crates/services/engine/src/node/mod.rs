@@ -6,7 +6,7 @@ pub(crate) mod configure;
 pub(crate) mod context;
 pub(crate) mod data;
 pub(crate) mod drain;
-pub(crate) mod earlier_rules;
+pub(crate) mod executed_commands;
 pub(crate) mod external_checks;
 pub(crate) mod from_owner;
 pub(crate) mod image;

@@ -229,10 +229,10 @@ fn membership(node: &NodeName, facts: &Facts, reports: &NodeReports<'_>) -> Vec<
         let message = format!("its enrolment token was used again {} times by someone else", reply.token_reuses);
         add(message, "find out who has access to the node's user-data; `muster node replace` creates a new token");
     }
-    // An upgrade of the agent is no change of the machine, and a configuration may set the host name.
+    // A record may lack these names, and a configuration may set the host name.
     let differs = |said: &&NodeFacts| {
-        let NodeFacts { steps_version, hostname, family, codename, .. } = (*said).clone();
-        **said != NodeFacts { steps_version, hostname, family, codename, ..reply.facts.clone() }
+        let NodeFacts { hostname, family, codename, .. } = (*said).clone();
+        **said != NodeFacts { hostname, family, codename, ..reply.facts.clone() }
     };
     if let Some(said) = record.facts.as_ref().filter(differs) {
         let (before, now) = (said, &reply.facts);

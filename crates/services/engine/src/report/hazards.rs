@@ -1,12 +1,11 @@
-//! Finds the steps of a plan that a node would refuse, that would end the access to an existing host, or with which an
-//! agent of version 0.2 would change what the file does not mention. Changes nothing.
+//! Finds the steps of a plan that a node would refuse, or that would end the access to an existing host. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use muster_cloudinit::{CloudConfig, GrantKind, Lock, Section, Step, StepKind, ended_passwords, ends_access, revoked};
+use muster_cloudinit::{CloudConfig, Section, Step, StepKind, ended_passwords, ends_access};
 use muster_plan::Verb;
-use muster_types::{NodeName, StepsVersion, fold_names};
+use muster_types::{NodeName, fold_names};
 
 use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::lockouts::{self, Transition};
@@ -16,7 +15,6 @@ use crate::compile::DesiredNode;
 use crate::run::rollout::vpn;
 use crate::{DesiredState, Engine, EngineError, Prepared};
 
-const UPGRADE: &str = "run `muster upgrade` first";
 const KEEP_ACCESS: &str = "change that in the file, or log in with another account (`user` in `ssh`)";
 const KEEP_FILES: &str = "first give the account its `ssh_authorized_keys` and `sudo` in `users`; or leave the file on the \
                           host: drop its entry in a run with `cloud_init: { muster: { prune: false } }`";
@@ -40,27 +38,8 @@ impl Engine {
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<_, _> = changed.map(|action| (&action.node, action.verb)).collect();
         let nodes: Vec<_> = prepared.desired.iter().filter(|node| verbs.contains_key(&node.name)).collect();
-        // Unlike other refusals, this one also stops a plan that ends access, since that would only seem to end.
-        let outdated = nodes.iter().filter(|node| comparison.would_ignore_accounts(&node.name, verbs[&node.name]));
-        let outdated = fold_names(outdated.map(|node| node.name.as_str()));
-        if !outdated.is_empty() {
-            let message = format!(
-                "nothing was changed, since ids of groups and the expiry of removed users need an agent of version 0.4 \
-                 on {outdated}"
-            );
-            return Some(EngineError::NodesRefuse { message, hint: UPGRADE.to_owned() });
-        }
 
-        let mut work = Vec::new();
-        for node in &nodes {
-            let verb = verbs[&node.name];
-            let status = prepared.replies.get(&node.name).and_then(|reply| reply.as_ref().ok());
-            let is_old = verb == Verb::Configure
-                && status.is_some_and(|status| {
-                    status.facts.interfaces.is_empty() && status.version != env!("CARGO_PKG_VERSION")
-                });
-            work.push(self.hazards_of(&comparison, node, verb, is_old));
-        }
+        let work: Vec<_> = nodes.iter().map(|node| self.hazards_of(&comparison, node, verbs[&node.name])).collect();
         let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
         if let Some((lines, hint)) = summarise(&nodes, results.into_iter().map(Option::unwrap_or_default)) {
             let message = format!("the plan is not safe for these hosts, so nothing was changed:\n  {lines}");
@@ -108,7 +87,6 @@ impl Engine {
         comparison: &Comparison<'_>,
         node: &DesiredNode,
         verb: Verb,
-        has_old_agent: bool,
     ) -> Option<Vec<(String, &'static str)>> {
         let provider = self.config.providers.named(&node.provider).ok()?;
         let (hosts, host) = (provider.capabilities().existing_hosts?, node.settings.as_ref()?);
@@ -154,14 +132,7 @@ impl Engine {
             hazards.extend(output.lines().map(|text| (format!("Muster logs in as {name}, and {text}"), KEEP_FILES)));
         }
 
-        if has_old_agent {
-            let calls: Vec<String> = transition.new_steps().filter_map(old_agent_call).collect();
-            let output = run("", &calls).await.unwrap_or_else(|reason| format!("cannot be checked: {reason}"));
-            hazards.extend(output.lines().map(|line| (format!("its old agent {line}"), UPGRADE)));
-            let users: BTreeSet<String> = revoked(&applied, &steps).into_iter().map(|grant| grant.user).collect();
-            hazards
-                .extend(users.iter().map(|user| (format!("its old agent would keep the access of {user}"), UPGRADE)));
-        } else if let Some(preview) = comparison.preview(&node.name) {
+        if let Some(preview) = comparison.preview(&node.name) {
             let in_use = preview.reply.refusals.iter().filter(|refusal| refusal.is_mount_in_use);
             hazards.extend(in_use.map(|refusal| (comparison.cleaned(&refusal.message), FREE_MOUNT_POINT)));
         } else {
@@ -183,17 +154,6 @@ impl<'a> Comparison<'a> {
             })
     }
 
-    /// Whether the edit needs a setting of users that the node's agent does not know.
-    fn would_ignore_accounts(&self, node: &NodeName, verb: Verb) -> bool {
-        let has_ids = |step: &Step| matches!(&step.kind, StepKind::User(user) if !user.group_ids.is_empty());
-        self.prepared.previews.has_old_agent(node)
-            && self.document(node, 0).is_some_and(|CloudConfig { steps, .. }| {
-                let applied = self.applied(node, verb);
-                Transition { applied: &applied, steps: &steps }.new_steps().any(has_ids)
-                    || revoked(&applied, &steps).iter().any(|grant| grant.kind == GrantKind::Account)
-            })
-    }
-
     /// Why the node would fail, with hints. Without an agent that can tell, a script checks the accounts.
     async fn refusals(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'a str)> {
         let own = self.prepared.plan.changes().iter().filter(|change| change.node.as_ref() == Some(&node.name));
@@ -201,13 +161,6 @@ impl<'a> Comparison<'a> {
         let refused: Vec<_> = refused.map(|change| (format!("{}: {}", change.title(), change.reason), "")).collect();
         if !refused.is_empty() {
             return refused;
-        }
-        if verb == Verb::Configure
-            && self.steps_version(&node.name) == Some(StepsVersion::with_scripts())
-            && self.document(&node.name, 0).is_some_and(|document| document.is_versioned)
-        {
-            let text = "some of its steps or their settings need an agent of version 0.5";
-            return vec![(text.to_owned(), UPGRADE)];
         }
         if let Some(refusals) = self.prepared.previews.refusals(&node.name) {
             return refusals.into_iter().map(|(text, hint)| (self.cleaned(&text), hint)).collect();
@@ -217,11 +170,7 @@ impl<'a> Comparison<'a> {
         }
 
         let applied = self.applied(&node.name, verb);
-        let CloudConfig { steps, prunes, .. } = self.document(&node.name, 0).unwrap_or_default();
-        let is_new_kind = |step: &Step| step.undo.is_some() || matches!(step.kind, StepKind::Absent(_));
-        if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(is_new_kind)) {
-            return vec![("`edition`, `prune`, `absent` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
-        }
+        let steps = self.render(&node.name, 0).unwrap_or_default();
         let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
             .new_steps()
             .take_while(|step| !matches!(step.kind, StepKind::Command(_)))
@@ -273,40 +222,4 @@ fn mount_calls(transition: Transition<'_>, other_guess: &[Step], was_tried: impl
                 .then(|| call(["refused_mount", mount.point.trim_end_matches('/'), &mount.device]))
         });
     calls.collect()
-}
-
-fn old_agent_call(step: &Step) -> Option<String> {
-    match &step.kind {
-        StepKind::Password(password) if password.lock == Lock::LockedIfNew && !password.set_later => {
-            Some(call(["old_agent_password", &password.user]))
-        }
-        StepKind::File(file) if !file.append => {
-            let (mode, owner) =
-                (if file.mode.is_some() { "*" } else { "644" }, if file.owner.is_some() { "*" } else { "0:0" });
-            Some(call(["old_agent_file", &file.path, &format!("{mode}-{owner}")]))
-        }
-        StepKind::Mount(mount) => Some(call(["old_agent_mount", &mount.point])),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_old_agent_is_stopped_only_before_it_changes_what_exists() {
-        let document = "users: [usable, locked, new]\nmounts: [[x, /proc/], [x, /no/such]]\nwrite_files: [{path: /no/such},
-            {path: /proc/version}, {path: /proc/uptime, permissions: '0600', owner: root}, {path: /proc/stat, append: true}]";
-        let shadow = "local_entry() { case $2 in usable) echo usable:hash ;; locked) echo 'locked:!hash' ;; esac; }";
-        let mut calls = vec![shadow.to_owned()];
-        calls.extend(muster_cloudinit::parse_document(document).unwrap().steps.iter().filter_map(old_agent_call));
-        let output = std::process::Command::new("sh").args(["-c", &script(&calls, true)]).output().unwrap();
-        let expected = [
-            "would lock the password of usable",
-            "would reset the mode or owner of /proc/version",
-            "would unmount /proc/",
-        ];
-        assert_eq!(String::from_utf8_lossy(&output.stdout).lines().collect::<BTreeSet<_>>(), expected.into());
-    }
 }

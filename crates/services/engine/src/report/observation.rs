@@ -1,12 +1,12 @@
-//! Asks a machine what steps would change. A current agent answers from the observation with which it applies them; other
-//! hosts run scripts.
+//! Asks a machine what steps would change. An agent answers from the observation with which it applies them; a host
+//! without one runs scripts.
 
 use std::sync::Arc;
 
 use muster_api::{Difference, OBSERVE, ObserveRequest, Observed};
 use muster_cloudinit::{Grant, Step, StepKind};
 use muster_plan::Verb;
-use muster_types::{NodeName, Redacted, StepsVersion};
+use muster_types::{NodeName, Redacted};
 
 use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::file_diff::{self, File, mark_unknown};
@@ -16,17 +16,12 @@ use crate::agents::link::AgentLink;
 use crate::compile::DesiredNode;
 
 impl Comparison<'_> {
-    /// `None` if no agent answers.
-    pub(super) fn steps_version(&self, node: &NodeName) -> Option<StepsVersion> {
-        Some(self.prepared.replies.get(node)?.as_ref().ok()?.facts.steps_version)
-    }
-
     /// The agent of the machine that the node will have, if it can observe steps.
     pub(super) fn current_agent(&self, node: &DesiredNode, verb: Verb) -> Option<Arc<dyn AgentLink>> {
         let address = self.prepared.observation.machine(&node.name)?.addresses.first()?;
-        let is_current = self.steps_version(&node.name)? > StepsVersion::with_scripts();
+        let answers = self.prepared.replies.get(&node.name)?.is_ok();
         let stays = !matches!(verb, Verb::Create | Verb::Replace);
-        (is_current && stays).then(|| self.engine.config.links.node(&node.name, *address))
+        (answers && stays).then(|| self.engine.config.links.node(&node.name, *address))
     }
 
     async fn ask(&self, link: &Arc<dyn AgentLink>, request: &ObserveRequest) -> Result<Observed, String> {

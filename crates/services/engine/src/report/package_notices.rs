@@ -38,11 +38,7 @@ async fn of_host(comparison: &Comparison<'_>, node: &DesiredNode, verb: Verb) ->
     for step in document.steps.iter().filter(|step| is_new(step, &applied)) {
         let consequences = match &step.kind {
             StepKind::Packages(list) => {
-                let script = if verb == Verb::Configure && comparison.current_agent(node, verb).is_none() {
-                    simulation::script_for_older_agent(&list.packages)
-                } else {
-                    simulation::script(&list.packages)
-                };
+                let script = simulation::script(&list.packages);
                 simulation::parse(&comparison.run_in_time(node, verb, &script).await.ok()?)
             }
             StepKind::AbsentPackage(absent) => simulation::parse_removal(

@@ -1,5 +1,4 @@
-//! Builds the scripts that compare accounts, keys, mounts, packages and names with a host that has no agent,
-//! or one before 0.5. Pure.
+//! Builds the scripts that compare accounts, keys, mounts, packages and names with a host that has no agent. Pure.
 
 use muster_cloudinit::{Absent, Grant, GrantKind, Lock, Mount, Password, Secret, Step, StepKind, User};
 use muster_types::shell::quote;

@@ -167,19 +167,6 @@ package() {
     esac
 }
 
-# The following print what an agent of version 0.2 would change although the file does not mention it, without a path and a tab.
-old_agent_password() {
-    case $(local_entry shadow "$1" | cut -d: -f2) in '' | '!'* | '*'*) ;; *) echo "would lock the password of $1" ;; esac
-}
-
-# PATH PATTERN, for MODE-UID:GID
-old_agent_file() {
-    # shellcheck disable=SC2254
-    case $(stat -L -c %a-%u:%g "$1" 2>/dev/null) in '' | $2) ;; *) echo "would reset the mode or owner of $1" ;; esac
-}
-
-old_agent_mount() { if mountpoint -q "$1" 2>/dev/null; then echo "would unmount $1"; fi; }
-
 # PATH IF_MISSING MODE OWNER: the last two may be empty.
 path_attributes() {
     [ -e "$1" ] || { say "$1" "$2"; return; }

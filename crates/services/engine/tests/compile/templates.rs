@@ -102,7 +102,7 @@ fn machines_are_described_by_the_same_rule_and_stay_the_same() {
     assert_eq!(desired("cluster: a\ngroups: { web: { size: { memory: 64M } } }"), desired(alone));
     // What the program of before made of it, when it took the text for a type.
     let node = compiled(alone).desired(&BTreeMap::new(), &BTreeMap::new()).remove(0);
-    let hash = node.parts.released_hash(&node.size);
+    let hash = node.parts.equivalent_hashes(&node.size, &BTreeMap::new()).next();
     assert_eq!(hash.as_deref(), Some("740065ee3de209d5a65d219013fca68e21035db3a2a2168e1fbcc66e7471d02b"));
     let (_, _, warnings) = desired("cluster: a\ngroups: { web: { size: m3.medium } }");
     assert_eq!(warnings, 1, "there are no types of machines on this one");

@@ -166,7 +166,7 @@ async fn goes_on(source: Source, node: &str, document: &'static str) -> (World, 
     let (old, ran) = given(&world, node);
     let plan = up(&world, &compiled).await;
     let actions: Vec<_> = plan.actions().iter().map(|action| (action.verb, action.reason.as_str())).collect();
-    let reason = "the template rules have changed since it was configured";
+    let reason = "its configuration changed";
     assert_eq!(actions, [(Verb::Configure, reason)]);
     let (new, still) = given(&world, node);
     assert_ne!(new, old);

@@ -15,8 +15,8 @@ use crate::encryption::{self, Key};
 const AGENT: &str = "var/lib/muster";
 /// Its first line is the configuration. The others record steps, which a new root needs again.
 const JOURNAL: &str = "var/lib/muster/apply/journal";
-/// Of `AGENT`: results of steps, votes that must never be older than their last use, and boot files.
-const LEFT_OUT: [&str; 3] = ["apply", "services", "boot"];
+/// Of `AGENT`: results of steps and their copies, votes that must never be older than their last use, and boot files.
+const LEFT_OUT: [&str; 4] = ["apply", "before-migration", "services", "boot"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Several programs write these files, so they are compared at intervals.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -25,11 +25,6 @@ pub fn script<'a>(packages: impl IntoIterator<Item = &'a Package>) -> String {
     crate::host::script(&format!("set -- {}\n{SCRIPT}", words.collect::<Vec<_>>().join(" ")))
 }
 
-/// The same for an agent before 0.5, which does not suspend needrestart.
-pub fn script_for_older_agent(packages: &[Package]) -> String {
-    format!("runs_needrestart=true\n{}", script(packages))
-}
-
 pub fn parse(output: &str) -> Vec<Consequence> {
     let consequence = |line: &str| {
         let (package, effect) = match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -38,10 +33,6 @@ pub fn parse(output: &str) -> Vec<Consequence> {
             ["restarts", package, unit] => {
                 (package, format!("it is updated with other packages, which may restart {unit}"))
             }
-            ["needrestart"] => (
-                "needrestart",
-                "it may restart any service after an installation; run `muster upgrade` first".to_owned(),
-            ),
             _ => return None,
         };
         Some(Consequence { package: package.to_owned(), effect })

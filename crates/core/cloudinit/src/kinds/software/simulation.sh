@@ -36,7 +36,6 @@ with_apt() {
         esac
         missing="$missing $package"
     done
-    if [ -n "$missing" ] && ${runs_needrestart:-false} && [ -e /etc/apt/apt.conf.d/99needrestart ]; then echo needrestart; fi
     # shellcheck disable=SC2086
     if [ -z "$missing" ] || simulate $missing; then return; fi
 

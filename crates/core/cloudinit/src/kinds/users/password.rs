@@ -50,7 +50,7 @@ impl Declared for Password {
             Secret::Plain(text) => ("plain", Some(text.expose().as_str())),
         };
         let lock = match self.lock {
-            // Released agents have one hash for both, and an upgrade must not set passwords again.
+            // Journals have one hash for both, and another hash would set the passwords again.
             Lock::Locked | Lock::LockedIfNew => "locked",
             Lock::Unlocked => "unlocked",
             Lock::AsIs => "as is",

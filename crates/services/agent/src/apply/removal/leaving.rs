@@ -54,7 +54,7 @@ impl List {
     /// Makes the entries due that can go before the ledger's other records. Rights and passwords go last, since a
     /// repetition after an error needs them. Returns what remains, for people.
     fn select_for_leaving(&mut self, undoer: &Undoer<'_>) -> Result<Vec<String>, StepError> {
-        // Agents before 0.4 have not listed what left their documents.
+        // A unit must stop before the ledger deletes its file, also if the list does not have it.
         let defined = Ledger::on(undoer.machine).defined_units()?;
         for item in defined.iter().cloned().map(Item::Unit) {
             if !self.has(&item) {

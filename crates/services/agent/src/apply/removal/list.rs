@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 
 use muster_api::{Kept, Origins};
-use muster_cloudinit::scripted::is_generated;
 use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
@@ -25,7 +24,7 @@ const FOR_DATA: &str = "the data on this machine may need it";
 pub(in crate::apply) struct List {
     /// Those of the current document.
     pub(super) origins: Origins,
-    /// The current document came without them, to an agent before 0.4.
+    /// The origins of the current document are unknown, since no list was written with it.
     #[serde(default)]
     lacks_origins: bool,
     /// In the order of their steps.
@@ -68,7 +67,7 @@ impl List {
         }
     }
 
-    /// Agents before 0.4.0 wrote no list.
+    /// Without a list, it is unknown whether the machine is protected.
     pub(in crate::apply) fn exists(folder: &Path) -> bool {
         folder.join(FILE).exists()
     }
@@ -167,7 +166,6 @@ impl List {
             };
             if !is_pruned
                 && !is_in_way
-                && !item.path().is_some_and(is_generated)
                 && !item.gives_access()
                 && !is_of_backups(item)
                 && !matches!(item, Item::MountFlags(_))
@@ -210,7 +208,8 @@ impl List {
         self.origins
     }
 
-    /// Whether the plan has named this item, or could not: older owners do not, and a revert has no plan.
+    /// Whether the plan has named this item, or could not: a request that lacks `irreversible` names no items, and a
+    /// revert has no plan.
     pub(in crate::apply) fn is_approved(&self, item: &Item) -> bool {
         self.origins.approved.contains(&item.to_string())
             || self.origins.is_earlier

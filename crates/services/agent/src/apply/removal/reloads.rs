@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_api::{Kept, Origins, Removal};
-use muster_cloudinit::scripted::{only_reloads, only_starts_software};
-use muster_cloudinit::{Effect, Item, Reaction, Step, Watcher};
+use muster_cloudinit::migrations::only_starts_software;
+use muster_cloudinit::{Effect, Item, Reaction, Step, Watcher, only_reloads};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -304,6 +304,6 @@ fn reason_not_to_run(id: &str, reaction: &Reaction, origins: &Origins) -> Option
     match &origins.irreversible {
         Some(ids) => ids.contains(id).then_some("it has not run again, since it is irreversible"),
         None if only_reloads(text.expose()) => None,
-        None => Some("it has not run again, since an earlier version has not recorded whether it is irreversible"),
+        None => Some("it has not run again, since it is not recorded whether it is irreversible"),
     }
 }

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use muster_api::lineage::{BeginRun, LastRun};
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, StepOutcome};
-use muster_cloudinit::{CloudConfig, Purpose, StepKind, parse_document};
+use muster_cloudinit::{CloudConfig, Purpose, StepKind, document_hash, parse_document};
 use muster_types::Generation;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -20,6 +19,7 @@ use super::limit::format_duration;
 use super::progress::Run;
 use super::{Applier, ApplyRefusal, Shared, plan};
 use crate::apply::step_runner::Mode;
+use crate::migrations;
 
 /// How long a new document waits for the boot commands of the previous one before it stops them.
 const BOOT_WAIT: Duration = Duration::from_secs(8);
@@ -39,7 +39,7 @@ impl ParsedRequest {
     /// Takes a while for a document of several megabytes.
     fn read(mut request: ApplyRequest) -> Result<Self, ApplyRefusal> {
         request.hash.make_ascii_lowercase();
-        if hex::encode(Sha256::digest(request.document.as_bytes())) != request.hash {
+        if document_hash(&request.document) != request.hash {
             return Err(ApplyRefusal::HashMismatch);
         }
         match parse_document(&request.document) {
@@ -147,7 +147,7 @@ impl Shared {
         state.run.clone().filter(|_| state.busy)
     }
 
-    /// Rejects the content of a request. Its generation is recorded anyway, so that older owners are rejected from now on.
+    /// Rejects the content of a request. Its generation is recorded anyway, so that previous owners are rejected from now on.
     fn refuse(&self, generation: Generation, refusal: ApplyRefusal) -> ApplyRefusal {
         self.journal(|journal| journal.raise(generation)).map_or_else(ApplyRefusal::Journal, |()| refusal)
     }
@@ -194,6 +194,9 @@ impl Shared {
         } else {
             Vec::new()
         };
+        let shared = Arc::clone(self);
+        let ended = blocking(move || migrations::end_way_back(&shared.machine, &shared.state_dir)).await?;
+        ended.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use muster_api::StepOutcome;
-use muster_cloudinit::{Grant, StepKind, parse_document};
+use muster_cloudinit::{Grant, StepKind};
 
 use super::Shared;
 use super::progress::{Failure, milliseconds};
@@ -28,15 +28,6 @@ impl Shared {
     pub(super) fn reserve_space(&self) {
         if self.grants().holders().is_ok_and(|holders| !holders.is_empty()) {
             reserve::fill(&self.folder);
-        }
-    }
-
-    /// Earlier versions kept no list, or no complete one, so it is taken from their last document.
-    pub(super) fn import_grants(&self, text: &str) {
-        if let Ok(document) = parse_document(text)
-            && let Err(error) = self.grants().import(&document.steps)
-        {
-            tracing::error!(error = error.one_line(), "cannot list the access that an earlier version has given");
         }
     }
 }

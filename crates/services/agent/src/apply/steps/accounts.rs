@@ -31,7 +31,7 @@ const SHADOW_AGE_MAX: usize = 4;
 const AGELESS_DAYS: u32 = 10_000;
 /// Is added to the maximum age of an account for as long as that has no password.
 const SUSPENSION_DAYS: u32 = 80_000;
-/// The day of the last change that version 0.4 gave such an account. `pwck` reports it.
+/// A day of the last change that keeps the password of such an account from expiring. `pwck` reports it, so it is reset.
 const DISTANT_DAY: &str = "80000";
 pub(super) const SHADOW_INACTIVE: usize = 6;
 pub(super) const SHADOW_EXPIRES: usize = 7;

@@ -5,7 +5,7 @@ const BEGIN: &str = "# muster-config: begin";
 const END: &str = "# muster-config: end";
 
 /// A file, split at the markers. Lines include their line breaks.
-pub(super) struct Block<'a> {
+pub(crate) struct Block<'a> {
     before: Vec<&'a [u8]>,
     /// `None` if there is no block.
     inside: Option<Vec<&'a [u8]>>,
@@ -13,7 +13,7 @@ pub(super) struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    pub(super) fn find(text: &'a [u8]) -> Self {
+    pub(crate) fn find(text: &'a [u8]) -> Self {
         let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
         // If somebody has deleted a marker, the other one does not enclose their lines.
         let markers: Vec<usize> = (0..lines.len()).filter(|at| is(lines[*at], BEGIN) || is(lines[*at], END)).collect();
@@ -27,7 +27,7 @@ impl<'a> Block<'a> {
         }
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.inside.is_some()
     }
 

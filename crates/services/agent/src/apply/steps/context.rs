@@ -19,7 +19,7 @@ use crate::resources::facts::HostFiles;
 
 /// The node, or in tests a folder in its place.
 #[derive(Debug, Clone)]
-pub(in crate::apply) struct Machine {
+pub(crate) struct Machine {
     root: PathBuf,
     node: NodeName,
     answers: Arc<Answers>,
@@ -34,7 +34,7 @@ pub(in crate::apply) struct Machine {
 }
 
 impl Machine {
-    pub(in crate::apply) fn new(root: PathBuf, node: NodeName) -> Self {
+    pub(crate) fn new(root: PathBuf, node: NodeName) -> Self {
         Self {
             root,
             node,
@@ -51,7 +51,7 @@ impl Machine {
         Self { barred: Arc::clone(&self.barred), ..Self::new(self.root.clone(), self.node.clone()) }
     }
 
-    pub(in crate::apply) fn directory(&self) -> Directory<'_> {
+    pub(crate) fn directory(&self) -> Directory<'_> {
         Directory::new(&self.root, &self.answers)
     }
 
@@ -70,7 +70,7 @@ impl Machine {
         &self.node
     }
 
-    pub(in crate::apply) fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
@@ -93,7 +93,7 @@ impl Machine {
     }
 
     /// The location of an absolute path of the node.
-    pub(in crate::apply) fn inside(&self, path: &str) -> PathBuf {
+    pub(crate) fn inside(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
     }
 
@@ -116,7 +116,7 @@ pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) memo: StepDetails,
     /// Whether this same step was started before but did not end; `memo` then contains its notes.
     pub(in crate::apply) interrupted: bool,
-    /// Whether an earlier agent stopped during this same step; programs that it started may still be running.
+    /// Whether the agent was stopped during this same step; programs that it started may still be running.
     pub(in crate::apply) left_over: bool,
     /// Whether the plan allows the step to remove this item.
     pub(in crate::apply) is_approved: &'a (dyn Fn(&Item) -> bool + Sync),

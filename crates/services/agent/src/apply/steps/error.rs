@@ -65,8 +65,6 @@ pub(crate) enum StepError {
     DirectoryDown { account: String, service: &'static str },
     #[error("cannot revoke the access of {user} ({kind}): {reason}")]
     Revoke { user: String, kind: GrantKind, reason: String },
-    #[error("the backups that an earlier version has made on this host could not be converted")]
-    NotImported,
     #[error("its `undo` {reason}")]
     Undo { reason: String },
     #[error("systemd cannot stop it")]
@@ -184,7 +182,6 @@ impl StepError {
             Self::MountInUse { .. } => "use another mount point, or unmount it and remove its line from /etc/fstab",
             Self::FilesInMemory { .. } => "move or delete them first",
             Self::DirectoryDown { .. } => "start its service and its server, or remove it from /etc/nsswitch.conf",
-            Self::NotImported => "the agent's log has the cause, such as a full disk; remove it, and restart the agent",
             Self::Special { .. } => "pipes, sockets and devices cannot be written; remove it, or use another path",
             Self::Link { .. } => "use the path that it points to, or replace it with a folder or file",
             Self::Shared { .. } => "remove this link, or replace it with a copy of the file",

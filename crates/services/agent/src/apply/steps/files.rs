@@ -55,9 +55,9 @@ impl Ids {
 
 /// The mode and owner that a step asks for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Access {
-    pub(super) mode: Option<u32>,
-    pub(super) ids: Option<Ids>,
+pub(crate) struct Access {
+    pub(crate) mode: Option<u32>,
+    pub(crate) ids: Option<Ids>,
     /// For what is not given. A file that an existing host has keeps its own instead.
     pub(super) default: (u32, Ids),
 }
@@ -68,11 +68,11 @@ impl Access {
     }
 
     /// Of a configuration file without secrets.
-    pub(super) fn public() -> Self {
+    pub(crate) fn public() -> Self {
         Self::or_default(MODE_DEFAULT, Ids::own())
     }
 
-    pub(super) fn of(machine: &Machine, file: &FileStep) -> Result<Self, StepError> {
+    pub(crate) fn of(machine: &Machine, file: &FileStep) -> Result<Self, StepError> {
         let ids = file.owner.as_ref().map(|owner| ids(machine, owner)).transpose()?;
         Ok(Self { mode: file.mode, ids, ..Self::public() })
     }

@@ -18,25 +18,14 @@ use super::{StepError, files};
 use crate::apply::subprocess;
 
 /// The list of a node.
-pub(in crate::apply) struct Grants<'a> {
-    pub(in crate::apply) machine: &'a Machine,
-    pub(in crate::apply) path: &'a Path,
+pub(crate) struct Grants<'a> {
+    pub(crate) machine: &'a Machine,
+    pub(crate) path: &'a Path,
 }
 
 impl Grants<'_> {
-    /// Starts the list for a document that an earlier version has applied. That of version 0.3 lacks only accounts.
-    pub(in crate::apply) fn import(&self, steps: &[Step]) -> Result<(), StepError> {
-        if self.path.exists() {
-            let known = self.read()?;
-            let accounts: BTreeSet<Grant> =
-                grants(steps).into_iter().filter(|grant| grant.kind == GrantKind::Account).collect();
-            return if accounts.is_subset(&known) { Ok(()) } else { self.write(&(&known | &accounts)) };
-        }
-        if Ledger::of(self.machine).is_some() { self.add(steps) } else { self.write(&grants(steps)) }
-    }
-
     /// Before these steps run. A membership that somebody else has given is not the cluster's.
-    pub(in crate::apply) fn add(&self, steps: &[Step]) -> Result<(), StepError> {
+    pub(crate) fn add(&self, steps: &[Step]) -> Result<(), StepError> {
         let (mut known, given) = (self.read()?, grants(steps));
         if given.is_subset(&known) {
             return Ok(());
@@ -134,14 +123,14 @@ impl Grants<'_> {
         revoke_password(self.machine, user).await
     }
 
-    fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
+    pub(crate) fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
         match fs_err::read_to_string(self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
             text => Ok(text.map_err(StepError::read(self.path))?.lines().filter_map(Grant::parse).collect()),
         }
     }
 
-    fn write(&self, grants: &BTreeSet<Grant>) -> Result<(), StepError> {
+    pub(crate) fn write(&self, grants: &BTreeSet<Grant>) -> Result<(), StepError> {
         let text: String = grants.iter().map(|grant| grant.line() + "\n").collect();
         muster_stdx::write_atomic(self.path, text.as_bytes(), 0o600).map_err(StepError::write(self.path))
     }

@@ -2,35 +2,35 @@
 
 mod account_files;
 mod accounts;
-mod blocks;
+pub(crate) mod blocks;
 mod context;
 pub(super) mod data;
 mod declared;
 mod directory;
 mod error;
-mod files;
+pub(crate) mod files;
 mod grants;
-pub(super) mod kinds;
+pub(crate) mod kinds;
 mod labels;
 pub(super) mod needrestart;
 mod refusals;
 mod safe_path;
-pub(super) mod scripted;
 pub(super) mod services;
 pub(super) mod systemd;
-pub(super) mod undo;
+pub(crate) mod undo;
 
 #[cfg(test)]
 mod tests;
 
 use muster_cloudinit::{Item, Step, StepKind};
 
-pub(super) use context::{Applied, Context, Machine};
+pub(crate) use context::Machine;
+pub(super) use context::{Applied, Context};
 pub(crate) use declared::Declared;
 pub(super) use directory::look_up_accounts;
-pub(super) use error::StepError;
+pub(crate) use error::StepError;
 pub(super) use files::digest_of;
-pub(super) use grants::Grants;
+pub(crate) use grants::Grants;
 pub(super) use kinds::file::append::earlier as earlier_addition;
 pub(super) use kinds::system::power_state::PowerDue;
 pub(super) use kinds::users::{ensure_authorized_keys, has_shared_keys};
@@ -42,7 +42,6 @@ use super::journal::StepDetails;
 /// Applies a step that is not a command.
 pub(super) async fn apply(context: &mut Context<'_>) -> Result<Applied, StepError> {
     let machine = context.machine;
-    undo::require_import(machine)?;
     let new_paths = labels::new_paths(machine, context.step);
     let kind = machine.barred.lock().restrict(&context.step.kind);
     let applied = kinds::of(&kind).apply(context).await;

@@ -89,15 +89,19 @@ impl Node {
 
 fn agent_in(folder: &Path, boot: &str, rebooted_from_inside: bool) -> Agent {
     let supervisor = Supervisor::new();
-    let config = ApplierConfig {
+    let applier = Applier::open(config_in(folder, boot, rebooted_from_inside), supervisor.clone()).unwrap();
+    Agent { applier, supervisor }
+}
+
+fn config_in(folder: &Path, boot: &str, rebooted_from_inside: bool) -> ApplierConfig {
+    ApplierConfig {
         state_dir: folder.join("state"),
         root: folder.join("root"),
         node: NodeName::new("web-1").unwrap(),
         boot_id: boot.to_owned(),
         rebooted_from_inside,
         memory_kills: MemoryKills::default(),
-    };
-    Agent { applier: Applier::open(config, supervisor.clone()).unwrap(), supervisor }
+    }
 }
 
 /// Opened in both directions, so that opening never blocks and a line can wait for its reader.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use muster_doc::{Key, Node, Tree, emit};
-use muster_provider::{Size, Tags};
+use muster_provider::Size;
 use sha2::{Digest, Sha256};
 
-use super::earlier_hashes::{self, Blocks};
+use crate::compile::migrations::Blocks;
 
 /// The definition of a machine without its size, in the form in which it is hashed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,8 +14,8 @@ pub struct MachineParts {
     pub(in crate::compile) before_size: String,
     pub(in crate::compile) settings: String,
     pub(in crate::compile) folders: String,
-    /// The settings with their `tags`, if earlier versions hashed those.
-    pub(super) earlier_settings: Option<Arc<Blocks>>,
+    /// The settings with their `tags`, by which `migrations` recognises a machine.
+    pub(in crate::compile) earlier_settings: Option<Arc<Blocks>>,
     /// The text in the file if the size is only an amount of memory, as in `size: 64M`.
     pub(in crate::compile) size_text: Option<String>,
     /// `size` has no effect.
@@ -47,13 +47,7 @@ impl MachineParts {
         self.hash_with(size, &self.settings)
     }
 
-    /// The hashes that an earlier version may have given a machine with this definition and these tags.
-    pub fn hashes_with_tags(&self, size: &Size, tags: &Tags) -> impl Iterator<Item = String> {
-        let candidates = self.earlier_settings.as_ref().map(|blocks| earlier_hashes::candidates(blocks, tags));
-        candidates.into_iter().flatten().map(move |blocks| self.hash_with(size, &settings_text(&blocks)))
-    }
-
-    fn hash_with(&self, size: &Size, settings: &str) -> String {
+    pub(in crate::compile) fn hash_with(&self, size: &Size, settings: &str) -> String {
         let size = if self.has_fixed_size { &Size::default() } else { size };
         let mut text = self.before_size.clone();
         part(&mut text, "size", size.name.clone());
@@ -61,15 +55,9 @@ impl MachineParts {
         part(&mut text, "cpus", size.cpus.map(|cpus| cpus.to_string()));
         hex::encode(Sha256::digest(text + settings + &self.folders))
     }
-
-    /// The hash of earlier versions, which took `size: 64M` for a machine type. Their machines are not replaced.
-    pub fn released_hash(&self, size: &Size) -> Option<String> {
-        let name = self.size_text.clone()?;
-        Some(self.hash(&Size { name: Some(name), memory: None, cpus: size.cpus }))
-    }
 }
 
-pub(super) fn settings_text(blocks: &Blocks) -> String {
+pub(in crate::compile) fn settings_text(blocks: &Blocks) -> String {
     let (mut text, [group, cluster]) = (String::new(), blocks);
     part(&mut text, "settings", group.as_ref().filter(|block| !block.is_null()).map(canonical));
     part(&mut text, "cluster", cluster.as_ref().map(canonical));
@@ -84,7 +72,7 @@ pub(in crate::compile) fn part(text: &mut String, name: &str, value: Option<Stri
 }
 
 /// Returns the same text for equal trees, regardless of the order of keys.
-pub(super) fn canonical(tree: &Tree) -> String {
+pub(in crate::compile) fn canonical(tree: &Tree) -> String {
     emit(&sorted(tree))
 }
 

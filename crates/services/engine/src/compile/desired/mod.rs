@@ -1,6 +1,5 @@
 //! Computes the desired nodes of a cluster file.
 
-mod earlier_hashes;
 pub(super) mod machine_hash;
 pub(super) mod ports;
 pub(super) mod volumes;

@@ -64,7 +64,7 @@ pub(in crate::compile) enum Shape {
 pub(in crate::compile) fn of_group(roles: &[Role]) -> Vec<Piece> {
     let mut steps: Vec<&Step> = roles.iter().flat_map(|role| &role.steps).collect();
     steps.sort_by_key(|step| step.kind);
-    // Released documents have this key first, also if all their files are absent.
+    // This key comes first even if all files are absent. Another order of keys would change the hash of the document.
     let absent = steps.iter().find(|step| step.kind == StepKind::Absent).map(|step| step.name.span);
     let mut pieces =
         Vec::from_iter(absent.map(|span| Tree::map([("write_files", Tree::seq(Vec::new(), span))], span).into()));

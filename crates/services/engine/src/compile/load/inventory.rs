@@ -177,7 +177,7 @@ impl Reference {
             return serde_json::from_slice(&copied).map(|hosts| (hosts, variables)).map_err(|error| error.to_string());
         }
         let machine = Arc::new(UserMachine::new(reach.is_none().then(|| folder.join(&self.file))));
-        // A copy that version 0.2 has saved has no list. Its hosts were reached without what that version has skipped.
+        // A saved copy may lack the list. It has been applied, so its hosts were reached without the skipped settings.
         let is_applied = reach.is_some_and(|reach| reach.mounts);
         let inventory = if is_applied { inventory } else { self.decrypted(inventory, &machine)? };
         let mut hosts = self.select(&inventory, Arc::clone(&machine))?;
@@ -281,7 +281,7 @@ impl Files for Below<'_> {
     }
 }
 
-/// Returns the hosts without their names. Lists of versions before 0.5 have none.
+/// Returns the hosts without their names. A saved list may have none.
 fn note_values(
     all: &mut InventoryHosts,
     span: Span,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use muster_api::{DOCUMENT_BYTES_MAX, NodeFacts};
-use muster_cloudinit::scripted::{Hold, Setup};
+use muster_cloudinit::setup::{Hold, Setup};
 use muster_cloudinit::{CloudConfig, StepKind};
 use muster_doc::{Diagnostic, codes, emit};
 use muster_provider::{ImageContent, SetupScript};

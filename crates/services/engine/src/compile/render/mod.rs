@@ -6,16 +6,15 @@ mod certificates;
 mod data;
 pub(super) mod derived;
 pub(crate) mod dry;
-pub(crate) mod earlier_rules;
 pub(crate) mod early;
 mod empty_variables;
 pub(crate) mod hooks;
 mod open_ports;
 mod origins;
 mod packages;
-mod parts;
-mod reloads;
-mod rules;
+pub(super) mod parts;
+pub(super) mod reloads;
+pub(super) mod rules;
 mod steps;
 pub(crate) mod survey;
 mod users;
@@ -31,7 +30,7 @@ use muster_doc::template::{Prepared, Value, recording};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
 use muster_recipe::System;
 use muster_spec::{HealthSpec, MysqlDatabase, OutsideSpec, read_health};
-use muster_types::{NodeName, StepsVersion};
+use muster_types::NodeName;
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
@@ -115,21 +114,7 @@ impl Compiled {
         Ok(Rendered { document, hash, checks, user_data, outside, left_out: BTreeSet::new(), follows: false, origins })
     }
 
-    /// A node keeps a document with scripts until its next edit, so that an upgrade alone changes no plan.
     pub(super) fn node_config(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<NodeConfig, Vec<Diagnostic>> {
-        let typed = self.node_config_up_to(StepsVersion::CURRENT, name, view)?;
-        let applied = view.node(name.as_str()).and_then(|node| node.values.unversioned_document.clone());
-        let Some(applied) = applied.filter(|_| steps::has_version(&typed.config)) else { return Ok(typed) };
-        let with_scripts = self.node_config_up_to(StepsVersion::with_scripts(), name, view)?;
-        Ok(if written(&with_scripts.config).1 == applied { with_scripts } else { typed })
-    }
-
-    fn node_config_up_to(
-        &self,
-        newest: StepsVersion,
-        name: &NodeName,
-        view: &Arc<ClusterView>,
-    ) -> Result<NodeConfig, Vec<Diagnostic>> {
         let Some((node, group)) = view.node(name.as_str()).and_then(|node| {
             let group = self.groups.get(&node.group)?;
             Some((Arc::clone(node), group))
@@ -145,7 +130,6 @@ impl Compiled {
         let mut out = Vec::new();
         let index = group.index_of(name);
         let mut origins = self.declared_origins(&node, group, view, &mut out);
-        let agent = node.steps_version();
         let mut unit_checks = vec![Vec::new(); group.recipes.len()];
         let mut user_lists = Vec::new();
         let mut units = data::Units::started(&origins);
@@ -155,11 +139,11 @@ impl Compiled {
                 origins::add_part(&mut origins, group, part, tree);
                 units.add_part(group, part, tree);
                 user_lists.extend(tree.get("users").cloned());
-                unit_checks[part.recipe].extend(steps::step_of(tree).and_then(|step| steps::check_of(&step, agent)));
+                unit_checks[part.recipe].extend(steps::step_of(tree).and_then(|step| steps::check_of(&step)));
             }
             Ok(trees)
         };
-        let mut config = self.config(name, group, agent.min(newest), render, &mut out);
+        let mut config = self.config(name, group, render, &mut out);
         origins.data = self.lasting_data(group, index, scope, &units, &mut out);
         if let Some(target) = self.backup_target() {
             let data = self.backup_definitions(group, name, scope, &origins.data, &mut out).covered;
@@ -172,7 +156,7 @@ impl Compiled {
         }
         origins.joined_users = users::join(&mut config, &user_lists);
         origins.commands = origins::commands(&config, &self.sources);
-        origins.edits_in_place = group.host(index).is_some() && agent > StepsVersion::with_scripts();
+        origins.edits_in_place = group.host(index).is_some();
         origins.rules = rules::extract(&mut config, group, index, &mut out);
         steps::add_version(&mut config);
         let (mut checks, mut outside): (Vec<Check>, Option<ExternalChecks>) = (Vec::new(), None);
@@ -237,7 +221,6 @@ impl Compiled {
         &self,
         name: &NodeName,
         group: &Group,
-        version: StepsVersion,
         mut render: impl FnMut(&Part) -> Result<Vec<Tree>, Vec<Diagnostic>>,
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
@@ -250,17 +233,12 @@ impl Compiled {
         let mut parts = Vec::new();
         for part in group.parts(index) {
             match render(part) {
-                Ok(trees) => parts.extend(
-                    trees.into_iter().map(|tree| steps::RenderedPart { recipe: origins::recipe_of(group, part), tree }),
-                ),
+                Ok(trees) => parts.extend(trees),
                 Err(mut found) => out.append(&mut found),
             }
         }
-        if version == StepsVersion::with_scripts() {
-            steps::as_scripts(&mut parts);
-        }
         for part in parts {
-            merged = merge::merge(merged, part.tree, out);
+            merged = merge::merge(merged, part, out);
         }
         reloads::forget(&mut merged, &group.left_out(index));
         if self.is_sandbox_copy() {

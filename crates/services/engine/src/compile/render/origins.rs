@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_api::Origins;
-use muster_cloudinit::{Item, items, read_document, scripted};
+use muster_cloudinit::{Item, items, migrations, read_document};
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::template::Value;
 use muster_doc::{Diagnostic, Node, Spanned, Tree, codes};
@@ -60,7 +60,7 @@ pub(super) fn add_part(origins: &mut Origins, group: &Group, part: &Part, tree: 
         origins.needed_by_data.extend(names.iter().map(|path| (path.clone(), is_needed)));
     }
     if let Some(step) = super::steps::step_of(tree) {
-        names.extend(scripted::names(&step));
+        names.extend(migrations::setup_file(&step).map(|file| file.path));
         for effect in step.effects() {
             names.push(effect.item.to_string());
             names.extend(effect.item.path().map(str::to_owned));

@@ -52,7 +52,7 @@ impl Compiled {
     }
 }
 
-pub(super) fn shaped(part: &Part, mut tree: Tree) -> Result<Vec<Tree>, Vec<Diagnostic>> {
+pub(in crate::compile) fn shaped(part: &Part, mut tree: Tree) -> Result<Vec<Tree>, Vec<Diagnostic>> {
     match part.shape {
         Shape::Packages => packages::parts(&tree, part.source == PieceSource::Group),
         Shape::Users => users::part(&tree).map(|tree| vec![tree]),

@@ -33,7 +33,7 @@ pub(super) fn forget(config: &mut Tree, left_out: &BTreeSet<&str>) {
     });
 }
 
-pub(super) fn child<'t>(tree: &'t mut Tree, key: &str) -> Option<&'t mut Tree> {
+pub(in crate::compile) fn child<'t>(tree: &'t mut Tree, key: &str) -> Option<&'t mut Tree> {
     let Node::Map(entries) = &mut tree.node else { return None };
     entries.iter_mut().find(|(known, _)| known.text == key).map(|(_, value)| value)
 }

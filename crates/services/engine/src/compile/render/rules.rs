@@ -11,7 +11,12 @@ use super::reloads::child;
 use crate::compile::group::Group;
 use crate::compile::merge::kind_of;
 
-pub(super) fn extract(config: &mut Tree, group: &Group, index: u32, out: &mut Vec<Diagnostic>) -> ChangeRules {
+pub(in crate::compile) fn extract(
+    config: &mut Tree,
+    group: &Group,
+    index: u32,
+    out: &mut Vec<Diagnostic>,
+) -> ChangeRules {
     let mut rules = ChangeRules::default();
     for file in items(child(config, "write_files")) {
         out.extend(check_placeholder(file));

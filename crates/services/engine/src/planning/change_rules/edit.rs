@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{ConfigPhase, Origins, RecipeRules, RecipeVars, StatusReply};
-use muster_cloudinit::scripted::{for_checks, has_two_ids};
-use muster_cloudinit::{CloudConfig, FileStep, Step, StepId, StepKind, parse_document};
+use muster_cloudinit::{Class, CloudConfig, FileStep, Purpose, Step, StepId, StepKind, migrations, parse_document};
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
 
@@ -45,6 +44,19 @@ pub(crate) struct Edit {
 
 pub(super) fn file_of(step: &Step) -> Option<&FileStep> {
     if let StepKind::File(file) = &step.kind { Some(file) } else { None }
+}
+
+/// The document as the `check` of a recipe sees it, with files that show the versions of its software.
+fn for_checks(mut document: CloudConfig) -> CloudConfig {
+    let mut files = Vec::new();
+    for step in &document.steps {
+        files.extend(migrations::setup_file(step));
+        if let StepKind::Pip(pip) = &step.kind {
+            files.push(pip.requirements_file());
+        }
+    }
+    document.steps.splice(..0, files.into_iter().map(Step::of_file));
+    document
 }
 
 impl<'a> Before<'a> {
@@ -144,12 +156,12 @@ impl Edit {
 
     /// Whether the node has had the recipe before.
     pub(super) fn has_had(&self, recipe: &str) -> bool {
+        let is_lasting = |step: &Step| {
+            file_of(step).is_some()
+                || step.class == Class::Converge && matches!(step.purpose(), Purpose::Software | Purpose::Service)
+        };
         self.old_vars.contains_key(recipe)
-            || self
-                .old
-                .steps
-                .iter()
-                .any(|step| (file_of(step).is_some() || has_two_ids(step)) && self.is_of(recipe, step))
+            || self.old.steps.iter().any(|step| is_lasting(step) && self.is_of(recipe, step))
     }
 
     /// The recipes with rules whose variables or steps change.

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_api::{Origins, PREVIEW, PreviewRequest};
-use muster_cloudinit::{ended_passwords, ends_access};
-use muster_doc::{Key, Node, SourceMap, parse};
-use muster_types::{Redacted, ResourceKind};
+use muster_types::ResourceKind;
 
 use super::edit::{Before, Edit};
 use super::examination::{Examiner, Scope};
@@ -13,14 +10,12 @@ use super::finding::{Finding, Verdict};
 use super::recorded_vars;
 use super::stages::{self, Held};
 use crate::agents::link::AgentLink;
-use crate::compile::{Rendered, written};
+use crate::compile::Rendered;
 use crate::inspect::foreign_data::{Access, host_of};
 use crate::node::configure::{Reloads, apply};
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
-
-const ACCOUNT_KEYS: [&str; 6] = ["users", "user", "groups", "ssh_authorized_keys", "chpasswd", "password"];
 
 /// The change of one node.
 pub(super) struct Gate<'a> {
@@ -68,20 +63,19 @@ impl<'a> Gate<'a> {
             && let Some(change) = own.find(|change| change.is_refused && change.kind == ResourceKind::Configuration)
         {
             let fault = Fault::new(change.reason.clone(), "correct the file or the node, and run `muster up` again");
-            return Err(self.stop(node, fault).await);
+            return Err(self.stop(node, fault));
         }
 
         let has_stage = stages::before_files(&self.edit).or_else(|| self.before_reloads(node, &findings)).is_some();
         if findings.iter().all(|finding| has_stage && finding.is_about_file()) {
             return Ok(findings);
         }
-        Err(self.refuse(node, &findings).await)
+        Err(self.refuse(node, &findings))
     }
 
     pub(super) async fn validate(&self, node: &mut NodeRun<'_>, mut findings: Vec<Finding>) -> Result<(), Stop> {
         if !findings.is_empty()
             && let Some(held) = stages::before_files(&self.edit)
-            && !self.has_old_agent(node).await?
         {
             self.apply_without(node, held).await?;
             findings = self.objections(node, Scope::Validators).await;
@@ -94,35 +88,18 @@ impl<'a> Gate<'a> {
             findings = self.objections(node, Scope::InstalledFiles).await;
         }
         if !findings.is_empty() {
-            return Err(self.refuse(node, &findings).await);
+            return Err(self.refuse(node, &findings));
         }
 
         recorded_vars::add(&mut node.record, self.rendered);
         Ok(())
     }
 
-    /// An agent before 0.4 applies all steps.
     pub(super) async fn apply_without(&self, node: &mut NodeRun<'_>, held: Held) -> Result<(), Stop> {
         let mut part = self.rendered.clone();
         part.origins.held = held;
         node.tally.has_staged = true;
         Box::pin(apply(node, self.link, &part, Reloads::IfChanged)).await
-    }
-
-    /// Agents that hold steps back are those that have previews.
-    pub(super) async fn has_old_agent(&self, node: &NodeRun<'_>) -> Result<bool, Stop> {
-        // Only newer agents get such steps, whose tests may be slow.
-        if self.edit.new.is_versioned {
-            return Ok(false);
-        }
-        let document = Redacted::new(self.rendered.document.clone());
-        let request = PreviewRequest { document, origins: Origins::default() };
-        let cause = match tokio::time::timeout(node.run.config.limits.list, self.link.ask(&PREVIEW, &request)).await {
-            Ok(Err(error)) if error.is_temporary() => error.to_string(),
-            Ok(answer) => return Ok(answer.is_err_and(|error| error.is_refused("not_found"))),
-            Err(_) => "no answer in time".to_owned(),
-        };
-        Err(Fault::new(format!("its agent does not answer: {cause}"), "run the command again").into())
     }
 
     fn before_reloads(&self, node: &NodeRun<'_>, findings: &[Finding]) -> Option<Held> {
@@ -140,7 +117,7 @@ impl<'a> Gate<'a> {
         findings
     }
 
-    async fn refuse(&self, node: &mut NodeRun<'_>, findings: &[Finding]) -> Stop {
+    fn refuse(&self, node: &mut NodeRun<'_>, findings: &[Finding]) -> Stop {
         let describe = |finding: &Finding| {
             let entry = finding.entry(node.name());
             let remark = if entry.is_refused { "" } else { ", which nobody has approved" };
@@ -148,51 +125,14 @@ impl<'a> Gate<'a> {
         };
         let reason = findings.iter().map(describe).collect::<Vec<_>>().join("; ");
         let hint = "correct the file or the node, and run `muster up` again, whose plan names the current risks";
-        self.stop(node, Fault::new(reason, hint)).await
+        self.stop(node, Fault::new(reason, hint))
     }
 
     /// Ends the node's change. Without a step in its failure, the end of the run sends it the revocations.
-    pub(super) async fn stop(&self, node: &mut NodeRun<'_>, fault: Fault) -> Stop {
+    pub(super) fn stop(&self, node: &mut NodeRun<'_>, fault: Fault) -> Stop {
         // Neither another try nor another machine may get around a refusal.
         node.tries = Tries::new(None);
-        if let Err(stop) = self.end_access_on_old_agent(node).await {
-            return stop;
-        }
         let is_untouched = !node.tally.has_staged && node.tally.applied == 0 && !self.edit.is_first;
         Fault { is_untouched, ..fault }.into()
     }
-
-    /// An agent before 0.4 revokes only with a document, so it gets its former one with the new accounts.
-    async fn end_access_on_old_agent(&self, node: &mut NodeRun<'_>) -> Result<(), Stop> {
-        let Edit { old, new, .. } = &self.edit;
-        let ends = ends_access(&old.steps, &new.steps) || !ended_passwords(&old.steps, &new.steps, false).is_empty();
-        if !ends || node.tally.has_staged || !self.has_old_agent(node).await? {
-            return Ok(());
-        }
-        let former = node.record.document.as_ref();
-        let Some(mut rendered) = former.and_then(|former| with_accounts(former.expose(), self.rendered)) else {
-            return Ok(());
-        };
-
-        Box::pin(apply(node, self.link, &rendered, Reloads::IfChanged)).await?;
-        let recipes = &mut rendered.origins.rules.recipes;
-        recipes.retain(|name, rules| self.edit.old_vars.get(name).map(|old| rules.vars.clone_from(old)).is_some());
-        recorded_vars::add(&mut node.record, &rendered);
-        node.record.document = Some(Redacted::new(rendered.document));
-        node.record.document_hash = Some(rendered.hash);
-        Ok(())
-    }
-}
-
-/// The former document with the accounts of the new one.
-fn with_accounts(former: &str, new: &Rendered) -> Option<Rendered> {
-    let read = |text: &str| parse(&mut SourceMap::default(), "document", text).0;
-    let is_account = |key: &Key| ACCOUNT_KEYS.contains(&key.text.replace('-', "_").as_str());
-    let mut tree = read(former)?;
-    let Node::Map(entries) = &mut tree.node else { return None };
-    entries.retain(|(key, _)| !is_account(key));
-    entries.extend(read(&new.document)?.as_map()?.iter().filter(|(key, _)| is_account(key)).cloned());
-
-    let (document, hash) = written(&tree);
-    Some(Rendered { document, hash, ..new.clone() })
 }

@@ -59,17 +59,15 @@ async fn check(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), St
 
 async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
-    let cause = match gate {
-        None => "they need a new address, volume, certificate or place for data",
-        Some(gate) if gate.has_old_agent(node).await? => "its agent is older than 0.4, so run `muster upgrade`",
-        Some(gate) => {
-            let findings = gate.check(node).await?;
-            gate.validate(node, findings).await?;
-            return gate.apply_without(node, stages::only_files(&gate.edit)).await;
-        }
+    let Some(gate) = gate else {
+        let message = "other nodes may reload before it has its files: they need a new address, volume, certificate \
+                       or place for data";
+        node.run.emitter.warn(Some(node.name()), message).await;
+        return Ok(());
     };
-    node.run.emitter.warn(Some(node.name()), format!("other nodes may reload before it has its files: {cause}")).await;
-    Ok(())
+    let findings = gate.check(node).await?;
+    gate.validate(node, findings).await?;
+    gate.apply_without(node, stages::only_files(&gate.edit)).await
 }
 
 async fn end_phase(
@@ -101,7 +99,7 @@ async fn end_phase(
 
     match (of_other, gate) {
         (None, _) => Ok(()),
-        (Some(fault), Some(gate)) => Err(gate.stop(node, fault).await),
+        (Some(fault), Some(gate)) => Err(gate.stop(node, fault)),
         (Some(fault), None) => Err(fault.into()),
     }
 }

@@ -1,5 +1,5 @@
 //! Stores the variables and checks of recipes in a node's record, by the hash of their document. So they stay right
-//! when a revert or an earlier version of the program changes the recorded document.
+//! when a revert changes the recorded document.
 
 use std::collections::{BTreeMap, BTreeSet};
 

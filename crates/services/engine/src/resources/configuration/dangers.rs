@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-use muster_cloudinit::scripted::only_starts_software;
+use muster_cloudinit::migrations::only_starts_software;
 use muster_cloudinit::{Absent, Class, Item, Reaction, Step, StepKind, parse_document};
 use muster_plan::Change;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};

@@ -3,7 +3,6 @@
 //! All nodes move at once, and their former documents have addresses that no longer exist. So nothing could stop such an
 //! edit, or take it back.
 
-use muster_cloudinit::scripted::is_generated;
 use muster_cloudinit::{Reload, Step, StepKind, Unit, parse_document};
 use muster_types::{NodeName, fold};
 
@@ -15,7 +14,6 @@ pub(super) fn has_other_edits(node: &DesiredNode, former: &Rendered, new: &Rende
     let comparable = |step: Step| match step.kind {
         StepKind::File(file) if node.recipes.access.iter().any(|access| access.files.contains(&file.path)) => None,
         StepKind::Reload(reload) => Some(StepKind::Reload(Reload { watched: Vec::new(), ..reload })),
-        StepKind::File(file) if is_generated(&file.path) => None,
         StepKind::Unit(unit) => Some(StepKind::Unit(Unit { watched: Vec::new(), ..unit })),
         kind => Some(kind),
     };

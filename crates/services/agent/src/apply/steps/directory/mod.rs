@@ -25,7 +25,7 @@ pub(super) struct Answers {
 }
 
 #[derive(Clone, Copy)]
-pub(in crate::apply) struct Directory<'a> {
+pub(crate) struct Directory<'a> {
     database: Database<'a>,
     answers: &'a Answers,
 }
@@ -35,7 +35,7 @@ impl<'a> Directory<'a> {
         Self { database: Database::below(root), answers }
     }
 
-    pub(in crate::apply) fn user(self, name: &str) -> Result<Option<User>, StepError> {
+    pub(crate) fn user(self, name: &str) -> Result<Option<User>, StepError> {
         match self.database.local_user(name) {
             Ok(Some(user)) => Ok(Some(user)),
             _ => cached(&self.answers.users, name, || self.database.user(name)),

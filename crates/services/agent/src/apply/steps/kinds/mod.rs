@@ -12,10 +12,10 @@ pub(in crate::apply) mod paths;
 pub(in crate::apply) mod reload;
 #[cfg(test)]
 mod sample;
-pub(in crate::apply) mod software;
+pub(crate) mod software;
 pub(in crate::apply) mod system;
-pub(in crate::apply) mod unit;
-pub(in crate::apply) mod users;
+pub(crate) mod unit;
+pub(crate) mod users;
 
 use async_trait::async_trait;
 use muster_api::{Difference, Notice};

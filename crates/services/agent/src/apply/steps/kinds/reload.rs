@@ -39,7 +39,7 @@ impl Applies for Reload {
         let is_first = machine.has_systemd() && ledger.record::<Vec<String>>(&key)?.is_none();
         let before = if is_first { systemd::active_units(machine).ok() } else { None };
 
-        let of_sshd = (self.text == host::RELEASED_SSHD_RELOAD).then(|| host::script(host::RELOAD_SSHD_UNIT));
+        let of_sshd = (self.text == host::SSHD_RELOAD_STEP).then(|| host::script(host::RELOAD_SSHD_UNIT));
         let output = run_script(context, of_sshd.as_ref().unwrap_or(&self.text)).await?;
 
         if let Some(before) = before

@@ -7,6 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::{GROUP, Node, PASSWD, SHADOW};
 use crate::apply::steps::undo::{self, SharedFiles};
+use crate::migrations;
 
 const KEYS: &str = "home/old/.ssh/authorized_keys";
 const WITH_KEY: &str = "users: [{name: old, ssh_authorized_keys: [ssh-rsa ours]}]";
@@ -150,8 +151,15 @@ async fn the_backups_of_a_released_agent_are_undone_without_losing_later_edits()
     node.write("new", "ours, and results");
     node.write("var/lib/muster-host/made", "/new\n/etc/fstab\n");
     node.write("var/lib/muster-host/inventory", "user old\n");
-    assert!(node.apply(WITH_KEY).await.unwrap_err().contains("could not be converted"));
-    undo::import(&node.machine, Some(&document)).unwrap();
+    let head = serde_json::json!({ "r": "head", "v": 1, "generation": 1, "hash": "0", "document": document });
+    node.write("var/lib/muster/apply/journal", &format!("{head}\n"));
+    let state_dir = node.path("var/lib/muster");
+    migrations::before_start(&node.machine, &state_dir).unwrap();
+    // The former agent may return, and needs its backups then.
+    assert_eq!(node.read("var/lib/muster-host/files/same"), "theirs");
+    fs_err::remove_file(state_dir.join("migrated")).unwrap();
+    migrations::before_leaving(&node.machine, &state_dir).unwrap();
+    assert!(!node.path("var/lib/muster-host/files").exists());
     let remaining = node.leave(SharedFiles::Undo).await;
     let expected = ["ssh-rsa later\n", "theirs", "ours, and results", "/dev/y /y xfs\n"];
     assert_eq!([KEYS, "same", "new", "etc/fstab"].map(|path| node.read(path)), expected);

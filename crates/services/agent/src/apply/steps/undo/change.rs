@@ -11,7 +11,7 @@ const WRITTEN_MAX: usize = 8;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Change {
+pub(crate) enum Change {
     File(Box<FileChange>),
     /// It was created.
     Folder(PathBuf),
@@ -65,15 +65,15 @@ pub(crate) enum Account {
 
 /// A value that the cluster has replaced.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Setting<T> {
+pub(crate) struct Setting<T> {
     /// The last value that somebody else has set.
-    pub(super) before: T,
-    pub(super) written: Vec<T>,
+    pub(crate) before: T,
+    pub(crate) written: Vec<T>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum LinkValue {
+pub(crate) enum LinkValue {
     Missing,
     Link(PathBuf),
     File(Vec<u8>),
@@ -81,48 +81,48 @@ pub(super) enum LinkValue {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
-pub(super) struct FileChange {
-    pub(super) path: PathBuf,
+pub(crate) struct FileChange {
+    pub(crate) path: PathBuf,
     /// Below another mount, the same path is another file.
-    pub(super) mount_point: PathBuf,
+    pub(crate) mount_point: PathBuf,
     /// The digest and the time of the file as it was found; `None` if the cluster has created it.
-    pub(super) original: Option<(String, SystemTime)>,
+    pub(crate) original: Option<(String, SystemTime)>,
     /// If all content was replaced: the digests of what was written. The original then has a backup.
-    pub(super) written: Option<Vec<String>>,
+    pub(crate) written: Option<Vec<String>>,
     /// It had the cluster's content already, probably from another node.
-    pub(super) found_written: bool,
-    /// An earlier version has written it, and has not recorded what was there.
+    pub(crate) found_written: bool,
+    /// The cluster has written it without recording what was there.
     #[serde(default)]
-    pub(super) is_origin_unknown: bool,
+    pub(crate) is_origin_unknown: bool,
     /// Whether the original was the unchanged configuration file of a package.
     #[serde(default)]
-    pub(super) is_of_package: bool,
+    pub(crate) is_of_package: bool,
     /// The lines of the cluster's block.
-    pub(super) block: Option<Vec<String>>,
+    pub(crate) block: Option<Vec<String>>,
     /// Whether it had other lines than comments outside of that block.
-    pub(super) had_entries: bool,
-    pub(super) additions: Vec<Addition>,
+    pub(crate) had_entries: bool,
+    pub(crate) additions: Vec<Addition>,
     /// Mode, user and group, in this order.
-    pub(super) access: [Option<Setting<u32>>; 3],
+    pub(crate) access: [Option<Setting<u32>>; 3],
 }
 
 /// Appended content.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Addition {
-    pub(super) content: Vec<u8>,
-    pub(super) offset: usize,
+pub(crate) struct Addition {
+    pub(crate) content: Vec<u8>,
+    pub(crate) offset: usize,
     /// How often the file had the same content before.
-    pub(super) copies: usize,
+    pub(crate) copies: usize,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct MountChange {
+pub(crate) struct MountChange {
     /// The mount point, or the device of swap.
-    pub(super) target: String,
+    pub(crate) target: String,
     /// The lines of fstab that were replaced.
-    pub(super) before: Vec<u8>,
-    pub(super) written: Vec<String>,
-    pub(super) was_mounted: bool,
+    pub(crate) before: Vec<u8>,
+    pub(crate) written: Vec<String>,
+    pub(crate) was_mounted: bool,
 }
 
 pub(crate) fn digest(content: &[u8]) -> String {
@@ -182,7 +182,7 @@ impl Change {
 }
 
 impl FileChange {
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         format!("file {}\0{}", self.path.display(), self.mount_point.display())
     }
 }

@@ -34,13 +34,13 @@ pub(crate) enum Edit<'a> {
     Lines,
 }
 
-pub(super) struct Found {
-    pub(super) content: Vec<u8>,
+pub(crate) struct Found {
+    pub(crate) content: Vec<u8>,
     pub(super) metadata: Metadata,
 }
 
 impl Found {
-    pub(super) fn at(path: &Path) -> Result<Option<Self>, StepError> {
+    pub(crate) fn at(path: &Path) -> Result<Option<Self>, StepError> {
         let Some(metadata) = SafePath::find(path)?.map(|spot| spot.found()).transpose()?.flatten() else {
             return Ok(None);
         };
@@ -51,13 +51,13 @@ impl Found {
         [self.metadata.mode() & 0o7777, self.metadata.uid(), self.metadata.gid()]
     }
 
-    pub(super) fn as_original(&self) -> (String, SystemTime) {
+    pub(crate) fn as_original(&self) -> (String, SystemTime) {
         (digest(&self.content), self.metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH))
     }
 }
 
 impl Addition {
-    pub(super) fn to(text: &[u8], content: &[u8]) -> Self {
+    pub(crate) fn to(text: &[u8], content: &[u8]) -> Self {
         let addition = Self { content: content.to_vec(), offset: text.len(), copies: 0 };
         Self { copies: addition.positions(text).len(), ..addition }
     }
@@ -105,7 +105,7 @@ impl FileChange {
         self.original.is_none() && matches!(Found::at(&self.path), Ok(Some(found)) if self.is_written(&found.content))
     }
 
-    pub(super) fn set_access(&mut self, found: &Found, access: Access) {
+    pub(crate) fn set_access(&mut self, found: &Found, access: Access) {
         let Ids { user, group } = access.ids.unwrap_or(Ids::UNCHANGED);
         for ((setting, old), new) in self.access.iter_mut().zip(found.access()).zip([access.mode, user, group]) {
             if let Some(new) = new.filter(|new| *new != old) {
@@ -124,12 +124,12 @@ impl Ledger<'_> {
         folders.iter().any(|folder| path.starts_with(self.machine.inside(folder)))
     }
 
-    pub(super) fn new_file(&self, path: &Path) -> FileChange {
+    pub(crate) fn new_file(&self, path: &Path) -> FileChange {
         let mount_point = FileSystems::read(self.machine).mount_point(path);
         FileChange { path: path.to_owned(), mount_point, ..FileChange::default() }
     }
 
-    pub(super) fn file(&self, path: &Path) -> Result<Option<FileChange>, StepError> {
+    pub(crate) fn file(&self, path: &Path) -> Result<Option<FileChange>, StepError> {
         Ok(if let Some(Change::File(file)) = self.get(&self.new_file(path).key())? { Some(*file) } else { None })
     }
 
@@ -326,7 +326,7 @@ impl Ledger<'_> {
         let was_there = file.found_written || file.additions.iter().any(|addition| addition.copies > 0);
         Ok(match () {
             () if is_changed && file.written.as_ref().is_some_and(Vec::is_empty) => {
-                Some("an earlier version has not recorded what it wrote")
+                Some("what the cluster wrote is not recorded")
             }
             () if is_changed => Some("it was changed after the cluster wrote it"),
             () if is_shared && was_there => Some("another host may have written it"),

@@ -49,7 +49,7 @@ pub(crate) fn is_same(found: &[u8], line: &str) -> bool {
 }
 
 /// The mount point of a line, or for swap its device.
-pub(super) fn target(line: &[u8]) -> Option<String> {
+pub(crate) fn target(line: &[u8]) -> Option<String> {
     match &fields(line)[..] {
         [comment, ..] if comment.starts_with('#') => None,
         [device, _, kind, ..] if kind == "swap" => Some(device.clone()),

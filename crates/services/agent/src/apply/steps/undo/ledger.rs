@@ -13,15 +13,15 @@ use crate::apply::steps::StepError;
 use crate::apply::steps::context::Machine;
 
 /// The provider's folder, which only existing hosts have.
-pub(super) const HOME: &str = "/var/lib/muster-host";
+pub(crate) const HOME: &str = "/var/lib/muster-host";
 /// The records of a machine that was created for the cluster.
 const OWN_RECORDS: &str = "/var/lib/muster/apply/changes";
 /// For content of others that would be lost otherwise. It outlives the cluster.
 const SAVED: &str = "/var/backups/muster";
 
 /// The changes of a node.
-pub(in crate::apply) struct Ledger<'a> {
-    pub(super) machine: &'a Machine,
+pub(crate) struct Ledger<'a> {
+    pub(crate) machine: &'a Machine,
     pub(super) folder: PathBuf,
     pub(super) is_existing_host: bool,
 }
@@ -66,7 +66,7 @@ impl<'a> Ledger<'a> {
         Ok(read_entry(&self.path(key, "json"))?.map(|entry| entry.change))
     }
 
-    pub(super) fn put(&self, change: Change) -> Result<(), StepError> {
+    pub(crate) fn put(&self, change: Change) -> Result<(), StepError> {
         let _own = FileUser::own();
         let path = self.path(&change.key(), "json");
         let order = match read_entry(&path)? {
@@ -133,7 +133,7 @@ impl<'a> Ledger<'a> {
         self.path(key, "original")
     }
 
-    pub(super) fn put_backup(&self, key: &str, content: &[u8]) -> Result<(), StepError> {
+    pub(crate) fn put_backup(&self, key: &str, content: &[u8]) -> Result<(), StepError> {
         write_private(&self.backup_path(key), content)
     }
 

@@ -155,7 +155,7 @@ impl Ledger<'_> {
             systemctl(machine, &["daemon-reload"]).await;
         }
         let kind = fields(line.as_bytes()).into_iter().nth(2).unwrap_or_default();
-        // Released versions unmounted what was there.
+        // The line that returns may be for a device that the cluster has unmounted.
         let was_displaced =
             !change.before.is_empty() && !is_same_device(&device_of(&change.before), &device_of(line.as_bytes()));
         if !is_mounted {

@@ -1,4 +1,4 @@
-//! Decides what a file returns to if others than steps have written it: packages, images and older agents.
+//! Decides what a file returns to if others than steps have written it: packages, images and setup scripts.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ impl Ledger<'_> {
     }
 
     /// Deletes a file whose name only Muster uses, whoever has written it, and then its folder if that is empty.
-    pub(in crate::apply) fn discard_file(&self, path: &Path) -> Result<(), StepError> {
+    pub(crate) fn discard_file(&self, path: &Path) -> Result<(), StepError> {
         match fs_err::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             removed => removed.map_err(StepError::write(path))?,

@@ -1,4 +1,4 @@
-//! Stores what a kind of step has to know about its own changes, beside the ledger. Older agents do not read it.
+//! Stores what a kind of step has to know about its own changes, beside the ledger.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ impl Ledger<'_> {
         self.write_json(&self.record_folder(key).join("record.json"), record)
     }
 
-    pub(in crate::apply) fn remove_record(&self, key: &str) -> Result<(), StepError> {
+    pub(crate) fn remove_record(&self, key: &str) -> Result<(), StepError> {
         files::remove_tree(&self.record_folder(key))
     }
 }

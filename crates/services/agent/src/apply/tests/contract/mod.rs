@@ -2,6 +2,7 @@
 //! by hand, revert and remove. Small scripts stand in for systemd, apt and pip; `ssh_hosts` has tests with the real ones.
 
 mod kills;
+mod migrations;
 mod software;
 mod tree;
 

@@ -64,11 +64,11 @@ async fn software_leaves_before_its_mount() {
 }
 
 #[tokio::test]
-async fn the_files_of_an_older_agent_do_not_return_after_an_update() {
+async fn the_files_of_a_setup_script_do_not_return_after_an_update() {
     let sample = Archive::sample();
-    let scripted =
+    let unpacked =
         "cp -r 1 srv/app; mkdir var/lib/muster-setup; touch var/lib/muster-setup/archives-srv-app; rm -r srv/app/lib";
-    let host = Host::new(String::new(), &sample, scripted);
+    let host = Host::new(String::new(), &sample, unpacked);
     let agent = host.node.agent();
     host.apply(&agent, &host.documents[1], "").await;
     host.apply(&agent, EMPTY, "").await;

@@ -5,13 +5,13 @@ mod download;
 pub(in crate::apply) mod installed;
 pub(in crate::apply) mod packages;
 mod pip;
-pub(in crate::apply) mod repository;
+pub(crate) mod repository;
 pub(in crate::apply) mod source;
 mod update;
 
 use std::path::Path;
 
-use muster_cloudinit::scripted::Setup;
+use muster_cloudinit::setup::Setup;
 use muster_cloudinit::{Step, StepHash, StepKind};
 
 use crate::apply::steps::context::blocking;
@@ -19,16 +19,16 @@ use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Context, Machine, StepError, files};
 use crate::apply::{shell, subprocess};
 
-/// Who has run a generated script.
+/// Where a setup script has run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::apply) enum Installer {
+pub(crate) enum Installer {
     ImageBuilder,
-    OlderAgent,
+    ScriptOnNode,
 }
 
 /// Starts the records of software that a script has installed, so that it is not installed again. Does nothing for a step
 /// that has its records.
-pub(in crate::apply) fn adopt(machine: &Machine, step: &Step, installer: Installer) -> Result<(), StepError> {
+pub(crate) fn adopt(machine: &Machine, step: &Step, installer: Installer) -> Result<(), StepError> {
     let Some(setup) = Setup::of(step) else { return Ok(()) };
     let Some(record) = files::read(&machine.inside(&setup.record_path()))? else { return Ok(()) };
     let hash = setup.has_written(&String::from_utf8_lossy(&record)).then(|| step.hash.to_string());

@@ -85,7 +85,7 @@ impl PowerDue {
         Ok(Self { verb: verb.to_owned(), boot: boot.to_owned(), since_boot_ms })
     }
 
-    /// The action scheduled by an earlier agent in this boot; one from an earlier boot is deleted.
+    /// The action scheduled by an earlier process of the agent in this boot; one from an earlier boot is deleted.
     pub(in crate::apply) fn read(path: &Path, boot: &str) -> Option<Self> {
         let due: Option<Self> = serde_json::from_slice(&fs_err::read(path).ok()?).ok();
         let due = due.filter(|due| due.boot == boot);

@@ -11,7 +11,8 @@ use muster_api::Difference;
 use muster_cloudinit::{Unit, UnitState};
 use muster_types::Timestamp;
 
-pub(in crate::apply) use preparation::{adopt, is_held, prepare};
+pub(crate) use preparation::adopt;
+pub(in crate::apply) use preparation::{is_held, prepare};
 use record::{Record, inputs};
 
 use super::reload::run_script;

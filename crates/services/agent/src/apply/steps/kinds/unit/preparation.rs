@@ -1,6 +1,6 @@
 //! Examines units before the steps of a document change anything, and keeps new ones from starting without their files.
 
-use muster_cloudinit::scripted::Hold;
+use muster_cloudinit::setup::Hold;
 use muster_cloudinit::{Unit, UnitState};
 
 use super::record::{Record, inputs};
@@ -53,13 +53,13 @@ fn first_record(machine: &Machine, unit: &Unit) -> Result<Record, StepError> {
     Ok(record)
 }
 
-/// For a unit that the script of an older agent has started with its current files.
-pub(in crate::apply) fn adopt(machine: &Machine, unit: &Unit) -> Result<(), StepError> {
+/// Starts the record of a unit that a script has started with its current files.
+pub(crate) fn adopt(machine: &Machine, unit: &Unit) -> Result<(), StepError> {
     let status = systemd::status(machine, &unit.name)?;
     let mut record = first_record(machine, unit)?;
     record.waits = false;
     if record.was.exists {
-        // The older agent has found it in use, whatever its state is now.
+        // The script has found it in use, whatever its state is now.
         record.was.active = vec![status.id.clone()];
     }
     record.started_with = Some(inputs(machine, unit, &status.id));
@@ -73,7 +73,7 @@ pub(in crate::apply) fn is_held(machine: &Machine, unit: &str) -> bool {
     machine.inside(&hold.path).exists() && !machine.inside(&hold.release).exists()
 }
 
-/// Removes that drop-in, and what an older agent has written to lift it.
+/// Removes that drop-in, and the file that may have lifted it.
 pub(super) async fn release(machine: &Machine, unit: &str) -> Result<(), StepError> {
     let hold = Hold::of(unit);
     Ledger::on(machine).discard_file(&machine.inside(&hold.path))?;

@@ -25,7 +25,8 @@ pub(in crate::apply) use authorized_keys::{
     edit_keys, ensure_authorized_keys, has_shared_keys, restrict_keys, revoke_keys,
 };
 pub(in crate::apply) use group::ensure_group;
-pub(in crate::apply) use user::{ensure_user, remove_sudo_file, restrict_sudo, sudo_file, sudo_rules};
+pub(in crate::apply) use user::{ensure_user, remove_sudo_file, restrict_sudo};
+pub(crate) use user::{sudo_file, sudo_rules};
 
 /// What changes when this access ends.
 pub(in crate::apply) fn observe_revocation(machine: &Machine, Grant { user, kind }: &Grant) -> Observation {

@@ -246,12 +246,12 @@ async fn add(user: &User, context: &mut Context<'_>) -> Result<(), StepError> {
     succeed(context, command).await
 }
 
-pub(in crate::apply) fn sudo_file(machine: &Machine, user: &str) -> PathBuf {
+pub(crate) fn sudo_file(machine: &Machine, user: &str) -> PathBuf {
     // sudo ignores files with a dot in their name.
     machine.inside("/etc/sudoers.d").join(format!("90-muster-{}", user.replace('.', "_2e")))
 }
 
-pub(in crate::apply) fn sudo_rules(user: &User) -> String {
+pub(crate) fn sudo_rules(user: &User) -> String {
     user.sudo.iter().fold(String::new(), |text, rule| text + &format!("{} {rule}\n", user.name))
 }
 

@@ -2,7 +2,6 @@
 
 mod attributes;
 pub(super) mod copies;
-mod earlier;
 mod files;
 mod settings;
 mod system;
@@ -10,7 +9,6 @@ mod undoer;
 
 use muster_cloudinit::{AccountField, Effect, Item, Package, Packages};
 
-pub(in crate::apply) use earlier::record_earlier_steps;
 pub(in crate::apply) use undoer::{Assessment, Undoer};
 
 use super::change::Account;

@@ -50,7 +50,7 @@ pub(super) struct Manifest {
     /// The user to whom the step has given its files.
     #[serde(default)]
     pub(super) user: Option<u32>,
-    /// Whether an older agent has installed files without recording them.
+    /// Whether a setup script has installed files without recording them.
     pub(super) has_unrecorded: bool,
     /// Whether the machine's image has brought the files.
     #[serde(default)]

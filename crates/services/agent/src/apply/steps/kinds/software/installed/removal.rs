@@ -121,7 +121,7 @@ impl Installed<'_> {
         Ok(if is_empty(&self.folder) {
             None
         } else if self.manifest.has_unrecorded {
-            Some("an earlier version has not recorded which files it installed")
+            Some("a script has installed it without recording its files")
         } else if left.clone().any(|(_, entry)| entry.content != Content::Folder) {
             Some("some of its files were changed after the cluster installed them")
         } else {

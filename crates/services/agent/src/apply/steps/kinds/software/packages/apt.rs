@@ -183,7 +183,7 @@ async fn is_complete(task: &Package, context: &mut Context<'_>) -> Result<bool, 
     Ok(subprocess::run(context, command).await? == 0)
 }
 
-/// Handles an installation of an earlier agent that is still running or was interrupted: waits for it, then lets dpkg
+/// Handles an installation of a killed agent that is still running or was interrupted: waits for it, then lets dpkg
 /// finish it.
 async fn settle(context: &mut Context<'_>) -> Result<(), StepError> {
     let cut_off = std::mem::take(&mut context.left_over) || was_cut_off(context.machine);

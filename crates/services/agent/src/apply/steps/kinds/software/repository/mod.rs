@@ -177,6 +177,6 @@ fn read_record(machine: &Machine, repository: &Repository) -> Result<Record, Ste
     Ok(Ledger::on(machine).record(&record_key(repository))?.unwrap_or_default())
 }
 
-fn record_key(repository: &Repository) -> String {
+pub(crate) fn record_key(repository: &Repository) -> String {
     format!("repository {}", repository.name)
 }

@@ -3,34 +3,44 @@
 //! Without this, the next edit would take the cluster's own former settings for those of the system, and a removal would
 //! bring them back.
 
-use muster_cloudinit::{Step, StepKind};
-use muster_stdx::create_private_dir;
+use std::collections::BTreeSet;
 
+use muster_cloudinit::migrations::convert;
+use muster_cloudinit::{StepKind, parse_document};
+
+use super::node::{Node, REMOVED, exists};
 use crate::apply::steps::StepError;
-use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::resolve;
 use crate::apply::steps::undo::change::{Account, Addition, Change, FileChange, MountChange, digest};
 use crate::apply::steps::undo::{Ledger, fstab};
 
+/// Agents of 0.4 and 0.5 wrote this file when they had started the ledger.
+const STARTED: &str = "/var/lib/muster/apply/changes/started";
 const FIRST_ORDINARY_ID: u32 = 1000;
 
-/// Does nothing if the ledger has been started. Can be repeated after an interruption.
-pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) -> Result<(), StepError> {
-    let ledger = Ledger::on(machine);
-    let mark = ledger.folder.join("started");
-    if ledger.is_existing_host || mark.exists() {
+pub(super) fn migrate(node: &mut Node<'_>) -> Result<(), StepError> {
+    let machine = node.machine;
+    if Ledger::of(machine).is_some() || has_ledger(node)? {
         return Ok(());
     }
+    // The ledger needs the units that the scripts stand for, and not the scripts.
+    let document = node.document()?;
+    let typed = convert(&document.text).and_then(|conversion| parse_document(&conversion.document).ok());
+    let steps = typed.map_or(document.steps, |typed| typed.steps);
 
-    for step in steps {
+    let ledger = Ledger::on(machine);
+    let mut recorded = BTreeSet::new();
+    for step in &steps {
         match &step.kind {
             StepKind::File(step) => {
                 let Ok(path) = resolve(machine, &step.path) else { continue };
-                let known = ledger.file(&path)?.unwrap_or_else(|| ledger.new_file(&path));
+                // A record from an earlier attempt would get each addition twice.
+                let known = if recorded.insert(path.clone()) { None } else { ledger.file(&path)? };
+                let known = known.unwrap_or_else(|| ledger.new_file(&path));
                 let mut file = FileChange { is_origin_unknown: true, ..known };
                 if step.append {
                     file.additions.push(Addition::to(b"", &step.content));
-                } else if step.volume().is_some() || muster_cloudinit::scripted::is_generated(&step.path) {
+                } else if step.volume().is_some() {
                     // No image has a file of this name.
                     file.is_origin_unknown = false;
                     file.written = Some(vec![digest(&step.content)]);
@@ -47,6 +57,7 @@ pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) 
                 ledger.put(Change::Mount(change))?;
             }
             StepKind::User(user) => {
+                // Only the lookup in a directory can fail, and its users are not local.
                 let found = machine.directory().user(&user.name).ok().flatten();
                 if found.is_some_and(|found| found.is_local && found.uid >= FIRST_ORDINARY_ID) {
                     ledger.record_creation(&Account::User(user.name.clone()))?;
@@ -55,5 +66,11 @@ pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) 
             _ => {}
         }
     }
-    create_private_dir(&ledger.folder).and_then(|()| fs_err::write(&mark, "")).map_err(StepError::write(&mark))
+    node.flush_ledger()
+}
+
+/// All agents that store the origins of their documents also keep the ledger.
+fn has_ledger(node: &Node<'_>) -> Result<bool, StepError> {
+    let has_origins = node.read_json(REMOVED)?.is_some_and(|list| list["lacks_origins"] != true);
+    Ok(has_origins || exists(&node.machine.inside(STARTED))?)
 }

@@ -1,33 +1,34 @@
-//! Converts the backups of released agents into records. They kept overwritten files below `files`, and listed new ones in
+//! Converts the backups of agents before 0.3 into records. They kept overwritten files below `files`, and listed new ones in
 //! `made`. What they wrote is known only from the last document; any other content counts as somebody else's.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use muster_cloudinit::{StepKind, parse_document};
+use muster_cloudinit::StepKind;
 
-use super::change::{Account, Addition, Change, FileChange, MountChange, digest};
-use super::files::{Found, has_entries};
-use super::fstab::{self, FSTAB};
-use super::ledger::{HOME, Ledger};
-use crate::apply::steps::StepError;
+use super::node::{Node, exists};
 use crate::apply::steps::blocks::Block;
-use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::{Access, Ids, resolve};
 use crate::apply::steps::kinds::users;
+use crate::apply::steps::undo::change::{Account, Addition, Change, FileChange, MountChange, digest};
+use crate::apply::steps::undo::files::{Found, has_entries};
+use crate::apply::steps::undo::fstab::{self, FSTAB};
+use crate::apply::steps::undo::ledger::{HOME, Ledger};
+use crate::apply::steps::{Machine, StepError};
 
-/// A new record would take the cluster's own content for the original.
-pub(in crate::apply) fn require_import(machine: &Machine) -> Result<(), StepError> {
-    if machine.inside(HOME).join("files").exists() { Err(StepError::NotImported) } else { Ok(()) }
+pub(super) fn folder(machine: &Machine) -> PathBuf {
+    machine.inside(HOME).join("files")
 }
 
-/// Does nothing without such backups. Can be repeated after an interruption.
-pub(in crate::apply) fn import(machine: &Machine, document: Option<&str>) -> Result<(), StepError> {
-    let home = machine.inside(HOME);
-    let backups = home.join("files");
-    let Some(ledger) = Ledger::of(machine).filter(|_| backups.exists()) else { return Ok(()) };
-    let steps = document.and_then(|text| parse_document(text).ok()).into_iter().flat_map(|document| document.steps);
-    let import = Import { ledger, steps: steps.map(|step| step.kind).collect() };
+pub(super) fn migrate(node: &mut Node<'_>) -> Result<(), StepError> {
+    let machine = node.machine;
+    let (home, backups) = (machine.inside(HOME), folder(machine));
+    let Some(ledger) = Ledger::of(machine) else { return Ok(()) };
+    if !exists(&backups)? {
+        return Ok(());
+    }
+
+    let import = Import { ledger, steps: node.document()?.steps.into_iter().map(|step| step.kind).collect() };
     let mut files: Vec<_> = read(&home.join("made"))?.lines().map(|path| (machine.inside(path), None)).collect();
     for backup in files_below(&backups).map_err(StepError::read(&backups))? {
         files.push((machine.root().join(backup.strip_prefix(&backups).unwrap_or(&backup)), Some(backup)));
@@ -37,9 +38,17 @@ pub(in crate::apply) fn import(machine: &Machine, document: Option<&str>) -> Res
     for (path, backup) in files {
         import.file(&path, backup.as_deref().map(Found::at).transpose()?.flatten().as_ref())?;
     }
-    import.accounts(&read(&home.join("inventory"))?)?;
+    import.accounts(&read(&home.join("inventory"))?)
+}
+
+/// From now on only the records count, and no repetition of the migration may overwrite them.
+pub(super) fn put_aside(machine: &Machine) -> Result<(), StepError> {
+    let (home, backups) = (machine.inside(HOME), folder(machine));
+    if !exists(&backups)? {
+        return Ok(());
+    }
     fs_err::rename(&backups, home.join("imported")).map_err(StepError::write(&backups))?;
-    // Only the removal script of the earlier version would still read it.
+    // Only the removal script of those releases would still read it.
     fs_err::remove_file(home.join("made")).ok();
     Ok(())
 }

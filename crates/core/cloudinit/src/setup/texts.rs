@@ -1,8 +1,5 @@
-//! Writes the text of each script. No byte may change: an agent would run the script again, and an image would be rebuilt.
+//! Writes the text of each script. No byte may change: images would be rebuilt, and the scripts of `disks` would run again.
 
-use muster_doc::Tree;
-
-use super::UNITS_DONE;
 use crate::SigningKey;
 
 /// `/opt/app` becomes `opt-app`.
@@ -27,58 +24,6 @@ mkdir -p /var/lib/muster-setup
 echo "$sum" > $record
 "#
     )
-}
-
-/// Starts a unit, and restarts it only if its files have changed: the script also runs when another service of the node fails,
-/// and when a new version of this program writes it differently.
-pub(super) fn unit(name: &str, before: &str, watched: &[Tree], reloads: bool) -> String {
-    let unit = crate::full_unit_name(name);
-    let before = assign("before", before);
-    let files = assign("files", &watched.iter().filter_map(Tree::as_str).collect::<Vec<_>>().join("\n"));
-    let change = if reloads { "reload-or-restart" } else { "restart" };
-    format!(
-        r#"#!/bin/sh
-set -e
-unit={unit} record={UNITS_DONE}/{name}
-if [ ! -d /run/systemd/system ]; then
-  echo "$unit needs systemd, which this node does not run: use an image such as debian-12" >&2
-  exit 1
-fi
-if [ "${{1-}}" = check ]; then
-  state=$(systemctl is-active $unit) && exit 0
-  echo "$unit is $state: $(journalctl --quiet --output=cat --lines=2 _SYSTEMD_UNIT=$unit | tr '\n' ' ')"
-  exit 1
-fi
-{files}
-{before}
-sum=$( (printf '%s\n' "$before"; printf '%s\n' "$files" | xargs -d '\n' cat 2>/dev/null) | sha256sum)
-action={change}
-if [ "$(cat $record 2>/dev/null)" = "$sum" ]; then
-  systemctl is-active --quiet $unit && exit 0
-  action=start
-fi
-(eval "$before")
-mkdir -p {UNITS_DONE}
-touch $record
-systemctl daemon-reload
-systemctl reset-failed $unit 2>/dev/null || true
-systemctl enable --quiet $unit
-since=$(date +%s)
-if ! systemctl --quiet $action $unit 2>/dev/null; then
-  echo "$unit does not start:" >&2
-  journalctl --sync || true
-  journalctl --quiet --output=cat --since=@"$since" --unit=$unit | tail -n 18 >&2
-  exit 1
-fi
-echo "$sum" > $record
-"#
-    )
-}
-
-/// An older agent runs it only when it is new or has changed, and not for a plan.
-pub(super) fn ensure(test: &str, command: &str) -> String {
-    let (test, command) = (assign("test", test), assign("command", command));
-    format!("#!/bin/sh\n{test}\n{command}\n(set -e; eval \"$test\")\n[ $? = 0 ] && exit\nset -e\neval \"$command\"\n")
 }
 
 pub(super) fn pip(folder: &str, requirements: &str) -> String {

@@ -1,21 +1,18 @@
-//! Prevents commands from running again on a node only because the template rules have changed since it was configured.
+//! Prevents commands from running again on a node only because their text is rendered differently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_doc::{Key, Node, Scalar, SourceMap, Tree, parse};
+use muster_doc::{Node, Scalar, SourceMap, Tree, parse};
 use muster_provider::Publication;
 use muster_store::{NodeRecord, Reading};
 use muster_types::{ClusterName, GroupName, NodeName};
 
+use crate::compile::migrations::keep_commands;
 use crate::compile::{DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, written};
 use crate::desired_state::DesiredState;
-use crate::node::config_diff::CHANGED;
 
 /// Lists whose items run once.
 const COMMANDS: [&str; 2] = ["bootcmd", "runcmd"];
-
-/// Keys whose values trigger an action when they change.
-const ACTIONS: [&str; 2] = ["final_message", "power_state"];
 
 /// A node, and the members that its templates see.
 #[derive(Clone, Copy)]
@@ -23,12 +20,6 @@ pub(crate) struct Rendering<'a> {
     pub(crate) desired_state: &'a dyn DesiredState,
     pub(crate) node: &'a NodeName,
     pub(crate) members: &'a Members,
-}
-
-impl Rendering<'_> {
-    fn as_before(self) -> Option<Tree> {
-        self.desired_state.render_as_before(self.node, self.members)
-    }
 }
 
 /// A desired state in which commands that nodes have already run are kept as they ran, unless the file has changed them.
@@ -91,7 +82,8 @@ pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Optio
     let applied = applied.and_then(|record| read(record.document.as_ref()?.expose()));
     let kept = applied.and_then(|applied| {
         let mut wanted = read(&rendered.document)?;
-        let is_kept = rendering.as_before().is_some_and(|before| keep(&applied, &before, &mut wanted));
+        let before = rendering.desired_state.render_as_before(rendering.node, rendering.members);
+        let is_kept = before.is_some_and(|before| keep_commands(&applied, &before, &mut wanted));
         (keep_line_ends(&applied, &mut wanted) || is_kept).then_some(wanted)
     });
     match kept {
@@ -105,48 +97,6 @@ pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Optio
 
 fn read(document: &str) -> Option<Tree> {
     parse(&mut SourceMap::default(), "document", document).0
-}
-
-/// Replaces values that differ only because of the template rules by those that were applied. Returns whether there were any.
-fn keep(applied: &Tree, before: &Tree, wanted: &mut Tree) -> bool {
-    let mut is_changed = false;
-    let Node::Map(entries) = &mut wanted.node else { return false };
-    for (Key { text: key, .. }, value) in entries {
-        let (Some(ran), Some(before)) = (applied.get(key), before.get(key)) else { continue };
-        let mut take = |value: &mut Tree, before: &Tree, has_run: bool| {
-            if has_run && !value.same(before) {
-                *value = before.clone();
-                is_changed = true;
-            }
-        };
-        if ACTIONS.contains(&key.as_str()) {
-            take(value, before, ran.same(before));
-        } else if COMMANDS.contains(&key.as_str()) {
-            each(value, before, |value, before| take(value, before, contains(ran, before)));
-        } else if key.as_str() == "muster" {
-            let list = if value.get("steps").is_some() { "steps" } else { "reload" };
-            let Some(Node::Seq(reloads)) = child(value, list).map(|list| &mut list.node) else { continue };
-            let earlier = before.get("reload").and_then(Tree::as_seq).unwrap_or_default();
-            // Typed steps and backups give the two lists different entries.
-            for reload in reloads {
-                let same: Vec<&Tree> = earlier.iter().filter(|before| is_same_step(before, reload)).collect();
-                let [before] = same[..] else { continue };
-                let has_run = ran.get("reload").or(ran.get("steps")).is_some_and(|ran| contains(ran, before));
-                if let Some((command, before)) = child(reload, "command").zip(before.get("command")) {
-                    take(command, before, has_run);
-                }
-            }
-        }
-    }
-    is_changed
-}
-
-/// A reload need not have a name.
-fn is_same_step(one: &Tree, other: &Tree) -> bool {
-    ["kind", "name", "files"].into_iter().all(|key| match (one.get(key), other.get(key)) {
-        (Some(one), Some(other)) => one.same(other),
-        (one, other) => one.is_none() && other.is_none(),
-    })
 }
 
 /// Ignores a trailing line break of commands that have run, since an editor or `muster file fmt` may add or remove it.
@@ -172,50 +122,14 @@ fn keep_line_ends(applied: &Tree, wanted: &mut Tree) -> bool {
     is_changed
 }
 
-/// Calls a function for each pair of items from two lists that were rendered from the same file.
-fn each(list: &mut Tree, before: &Tree, mut look: impl FnMut(&mut Tree, &Tree)) {
-    if let (Node::Seq(items), Node::Seq(before)) = (&mut list.node, &before.node)
-        && items.len() == before.len()
-    {
-        items.iter_mut().zip(before).for_each(|(item, before)| look(item, before));
-    }
-}
-
-fn contains(list: &Tree, item: &Tree) -> bool {
-    list.as_seq().unwrap_or_default().iter().any(|other| other.same(item))
-}
-
 fn child<'t>(tree: &'t mut Tree, key: &str) -> Option<&'t mut Tree> {
     let Node::Map(entries) = &mut tree.node else { return None };
     entries.iter_mut().find(|(known, _)| known.text == key).map(|(_, value)| value)
 }
 
-/// Why the document of a node differs from its recorded one, which it may although its file has not changed.
-pub(crate) fn cause_of_difference(rendering: Rendering<'_>, record: Option<&NodeRecord>) -> &'static str {
-    let before = rendering.as_before().map(|config| written(&config).1);
-    if before.is_some() && before == record.and_then(|record| record.document_hash.clone()) {
-        "the template rules have changed since it was configured"
-    } else {
-        CHANGED
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_reload_keeps_only_its_own_earlier_command() {
-        let read = |text: &str| read(text).unwrap();
-        let (one, two) = ("{ name: one, command: first }", "{ name: two, command: second }");
-        let before = read(&format!("muster: {{ reload: [{{ name: script, command: start }}, {one}, {two}] }}"));
-        let applied = read(&format!("muster: {{ steps: [{one}, {two}, {{ kind: units, name: timer }}] }}"));
-        let mut wanted = read(&format!(
-            "muster: {{ steps: [{one}, {{ name: two, command: new }}, {{ kind: units, name: timer }}] }}"
-        ));
-        assert!(keep(&applied, &before, &mut wanted));
-        assert!(wanted.same(&applied));
-    }
 
     #[test]
     fn a_trailing_line_break_does_not_change_a_command() {

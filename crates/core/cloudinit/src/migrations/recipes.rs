@@ -1,19 +1,10 @@
-//! Says what files and recipes from before 0.5 could not say themselves. Nodes and stored versions have them as released.
+//! Says what recipes from before 0.5 could not say themselves.
+//!
+//! This cannot run once: stored versions have such recipes as they were released, and users have copies of them.
 
-/// `registry/mirror-client` promises that Docker, and so its containers, are not restarted for it.
-pub(crate) const UNWATCHED_DROP_IN: &str = "/etc/systemd/system/docker.service.d/registry-mirror.conf";
-
-/// The beginnings of commands that only make software read its files.
-const RELOADING: [&str; 8] = [
-    "nft -f ",
-    "nginx -s reload",
-    "nginx -t",
-    "sysctl ",
-    "systemctl daemon-reload",
-    "systemctl reload",
-    "systemctl restart ",
-    "systemctl try-",
-];
+use super::SETUP_SCRIPTS;
+use crate::setup::Setup;
+use crate::{FileStep, Step};
 
 /// The reloads of built-in recipes that count as having `on_remove: skip`.
 const SKIPPED: [(&str, &[&str]); 14] = [
@@ -66,8 +57,9 @@ pub fn only_starts_software(recipe: &str, id: &str) -> bool {
     name.starts_with("disks-") || SKIPPED.iter().any(|(owner, names)| is_of(owner) && names.contains(&name))
 }
 
-/// Whether a reload is certain to be safe to repeat, and to have no lasting effect of its own.
-pub fn only_reloads(text: &str) -> bool {
-    let mut commands = text.split(['&', '|', ';', '\n']).map(str::trim).filter(|command| !command.is_empty());
-    commands.all(|command| RELOADING.iter().any(|start| command.starts_with(start)))
+/// The script that installed the software of this step before 0.5. The checks of recipes from that time read the version
+/// of their software in it.
+pub fn setup_file(step: &Step) -> Option<FileStep> {
+    let setup = Setup::of(step)?;
+    Some(FileStep::plain(format!("{SETUP_SCRIPTS}{}", setup.name), setup.without_listing))
 }

@@ -1,19 +1,33 @@
-//! Recognises machines of versions up to 0.3, whose hashes included the provider's setting `tags`.
+//! Recognises the hashes that releases up to 0.3 have given to machines.
 //!
-//! Such a machine still has the tags that it was created with, so the settings of that time can be reconstructed.
+//! They included the provider's setting `tags`. Such a machine still has the tags that it was created with, so the
+//! settings of that time can be reconstructed. The first releases also took `size: 64M` for a machine type.
 
 use muster_doc::{Node, Tree};
-use muster_provider::Tags;
+use muster_provider::{Size, Tags};
+
+use crate::compile::MachineParts;
+use crate::compile::desired::machine_hash::settings_text;
 
 const KEY: &str = "tags";
 /// How many of a machine's other tags are tried as entries that the file has lost since.
 const LOST_MAX: usize = 5;
 
 /// The settings of a group and of the cluster.
-pub(super) type Blocks = [Option<Tree>; 2];
+pub(in crate::compile) type Blocks = [Option<Tree>; 2];
+
+impl MachineParts {
+    /// The other hashes that a machine with this definition and these tags may have been given.
+    pub fn equivalent_hashes(&self, size: &Size, tags: &Tags) -> impl Iterator<Item = String> {
+        let as_type = self.size_text.clone().map(|name| Size { name: Some(name), memory: None, cpus: size.cpus });
+        let settings = self.earlier_settings.as_ref().map(|blocks| candidates(blocks, tags));
+        let with_tags = settings.into_iter().flatten().map(move |blocks| self.hash_with(size, &settings_text(&blocks)));
+        as_type.map(|size| self.hash(&size)).into_iter().chain(with_tags)
+    }
+}
 
 /// The settings with which a machine with these tags may have been created. `blocks` are those of the file.
-pub(super) fn candidates(blocks: &Blocks, machine: &Tags) -> Vec<Blocks> {
+fn candidates(blocks: &Blocks, machine: &Tags) -> Vec<Blocks> {
     let Some(span) = blocks.iter().flatten().next().map(|block| block.span) else { return Vec::new() };
     let in_file = |at: usize, key: &str| blocks[at].as_ref().and_then(|block| block.get(KEY)?.get(key));
     let is_other = |key: &&String| {
@@ -59,6 +73,7 @@ fn with_tags(block: Option<&Tree>, tags: &Tree) -> Option<Tree> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::compile::desired::machine_hash::canonical;
 
     fn blocks(texts: [&str; 2]) -> Blocks {
         texts
@@ -67,8 +82,7 @@ mod tests {
 
     #[test]
     fn the_settings_before_a_change_of_tags_are_among_the_candidates() {
-        let shown =
-            |blocks: &Blocks| blocks.each_ref().map(|block| block.as_ref().map(super::super::machine_hash::canonical));
+        let shown = |blocks: &Blocks| blocks.each_ref().map(|block| block.as_ref().map(canonical));
         let before = shown(&blocks(["{ tags: { role: db } }", "{ spot: true, tags: { team: 7 } }"]));
         let machine = [("Name", "demo web-1"), ("muster.node", "web-1"), ("role", "db"), ("team", "7")];
         let machine: Tags = machine.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

@@ -1,4 +1,4 @@
-//! Renders templates by the rules that applied before `docs/decisions/0032-templates.md`, for clusters that were configured then.
+//! Renders templates by the rules of 0.1, which `docs/decisions/0032-templates.md` has replaced.
 //!
 //! The result is never sent to a node. It only shows which commands in the file a node has already run: they must not run
 //! again just because their templates render differently today.
@@ -6,17 +6,23 @@
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, Value};
 
-use super::{SEEN, is_whole_expression, new_environment, value};
+use super::{Prepared, SEEN, Templates, is_whole_expression, new_environment, value};
 use crate::{Key, Node, Scalar, Style, Tree, scalar};
 
-pub(super) fn environment(configure: fn(&mut Environment<'static>)) -> Environment<'static> {
+impl Templates {
+    /// `None` if the template cannot be rendered by those rules.
+    pub fn render_as_before(&self, prepared: &Prepared, context: &Value) -> Option<Tree> {
+        render(&prepared.tree, self.before.get_or_init(|| environment(self.configure)), context)
+    }
+}
+
+fn environment(configure: fn(&mut Environment<'static>)) -> Environment<'static> {
     let mut syntax = SyntaxConfig::builder();
     syntax.trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true);
     new_environment(syntax.build().ok(), configure)
 }
 
-/// `None` if the template could not be rendered.
-pub(super) fn render(tree: &Tree, environment: &Environment<'_>, context: &Value) -> Option<Tree> {
+fn render(tree: &Tree, environment: &Environment<'_>, context: &Value) -> Option<Tree> {
     let is_template = |text: &str| text.contains("{{") || text.contains("{%");
     let text = |text: &str| environment.template_from_named_str("text", text).ok()?.render(context.clone()).ok();
     let node = match &tree.node {
