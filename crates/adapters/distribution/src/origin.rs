@@ -155,7 +155,7 @@ impl Round<'_> {
             match read_frame(&mut rest)? {
                 (CONTROL, message) => match serde_json::from_slice(&message) {
                     Ok(message) => self.handle(node, message)?,
-                    Err(_) => self.finish(node, Err("its agent has another version: run `muster upgrade`".to_owned())),
+                    Err(_) => self.finish(node, Err("its agent is of another release: run `muster up`".to_owned())),
                 },
                 (_, request) => self.serve(node, &request)?,
             }

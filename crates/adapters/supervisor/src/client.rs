@@ -92,17 +92,6 @@ impl Client {
         self.layout.machine(&record::machine_id(&request.name, &request.token)).0
     }
 
-    /// The process of a running supervisor that is too old for this kind of machine.
-    pub fn older_supervisor(&self) -> Option<u32> {
-        if self.kind == Kind::Vm { self.supervisor_without(|identity| identity.vms) } else { None }
-    }
-
-    /// The process of a running supervisor that lacks a feature.
-    pub fn supervisor_without(&self, feature: impl Fn(&Identity) -> bool) -> Option<u32> {
-        let identity = self.identity()?;
-        (!feature(&identity) && process::is_alive(identity.pid, identity.start_ticks)).then_some(identity.pid)
-    }
-
     /// Sends a request that may be repeated to the supervisor; `None` if none runs.
     async fn ask(&self, request: &Request) -> io::Result<Option<Reply>> {
         // A supervisor that was just killed has its socket for a moment longer.
@@ -119,10 +108,6 @@ impl Client {
 
     /// Sends a request once, and passes open files along.
     async fn ask_with(&self, request: &Request, files: &[BorrowedFd<'_>]) -> io::Result<Option<Reply>> {
-        // A supervisor of an older version has no virtual machines.
-        if self.older_supervisor().is_some() {
-            return Ok(None);
-        }
         let Some(stream) = running::connect(&self.layout).await? else { return Ok(None) };
         match self.kind {
             Kind::Sandbox => send(&stream, request, files).await?,
@@ -243,7 +228,7 @@ impl Client {
     }
 
     /// Waits until the supervisor's process is gone, and its network namespace with it.
-    async fn wait_end(&self, identity: &Identity) -> io::Result<()> {
+    pub(crate) async fn wait_end(&self, identity: &Identity) -> io::Result<()> {
         let has_ended = || !process::is_alive(identity.pid, identity.start_ticks);
         if muster_stdx::Backoff::from_millis(1, 50).tries(601).poll(has_ended).await {
             return Ok(());
@@ -276,6 +261,7 @@ impl Client {
         Capabilities {
             power_off: Some(self),
             resize: Some(self),
+            supervised: Some(self),
             bulk_removal: Some(self),
             changes: Some(self),
             address_reservation: Some(self),
@@ -305,6 +291,7 @@ impl Client {
     }
 
     pub async fn create(&self, mut request: CreateRequest) -> Result<Machine, ProviderError> {
+        self.end_idle_older_supervisor().await.map_err(no_answer("create"))?;
         request.reserved.clone_from(&self.reserved.borrow());
         match self.ask_or_start("create", &Request::Create(request), &[]).await? {
             Reply::Machine(machine) => Ok(machine),
@@ -333,6 +320,7 @@ impl Client {
     }
 
     pub async fn start(&self, id: &MachineId) -> Result<(), ProviderError> {
+        self.end_idle_older_supervisor().await.map_err(no_answer("start"))?;
         self.execute("start", Verb::Start, id).await
     }
 
@@ -362,7 +350,7 @@ impl Client {
         let failed = Self::release_error;
         let identity = self.identity();
         let reply = self.ask(&Request::Shutdown).await.map_err(failed())?;
-        let stays = matches!(reply, Some(Reply::Busy)) || self.older_supervisor().is_some();
+        let stays = matches!(reply, Some(Reply::Busy));
         if let Some(identity) = identity.filter(|_| !stays) {
             self.wait_end(&identity).await.map_err(failed())?;
         }
@@ -426,6 +414,7 @@ impl PortForwarding for Client {
     }
 
     async fn publish(&self, wanted: &[Publication]) -> Result<(), ProviderError> {
+        self.end_idle_older_supervisor().await.map_err(no_answer("publish ports"))?;
         if self.uplink {
             uplink::renew(&self.layout).map_err(io_error("keep outbound network access", "cannot restore it"))?;
         }

@@ -5,8 +5,6 @@
 //! the state on disk (`layout`) is valid, and every machine is stopped.
 
 mod client;
-#[cfg(test)]
-mod compatibility;
 pub mod console;
 mod driver;
 pub mod host;
@@ -19,7 +17,10 @@ pub mod protocol;
 pub mod record;
 mod running;
 pub mod settings;
+#[cfg(test)]
+mod stored_data;
 mod supervisor;
+mod upgrade;
 mod wire;
 
 pub use client::{Client, io_error};

@@ -209,8 +209,7 @@ fn write_identity(layout: &Layout, routes: bool) -> io::Result<()> {
         start_ticks: process::start_ticks(pid)?,
         boot_id: process::boot_id()?,
         routes,
-        vms: true,
-        disks: true,
+        program: crate::upgrade::Program::this(),
     };
     record::write_json(&layout.identity(), &identity)
 }

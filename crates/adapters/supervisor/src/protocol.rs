@@ -90,7 +90,7 @@ pub enum Request {
         verb: Verb,
         id: MachineId,
     },
-    /// Kills the processes of machines that are about to be destroyed. Supervisors of older versions close the connection.
+    /// Kills the processes of machines that are about to be destroyed.
     PowerOff(Vec<MachineId>),
     /// Changes a machine's limits. These tags are added to its own.
     Resize {
@@ -157,13 +157,9 @@ pub struct Identity {
     pub pid: u32,
     pub(crate) start_ticks: u64,
     pub boot_id: String,
-    /// Whether its switch routes between nodes; false for older versions.
+    /// Whether its switch routes between nodes.
     #[serde(default)]
     pub routes: bool,
-    /// Whether it can run virtual machines; false for older versions.
-    #[serde(default)]
-    pub vms: bool,
-    /// Whether it can add disks to them; false for older versions.
-    #[serde(default)]
-    pub disks: bool,
+    #[serde(flatten)]
+    pub(crate) program: crate::upgrade::Program,
 }

@@ -45,7 +45,7 @@ pub struct Record {
     pub vm: Option<Box<serde_json::Value>>,
 }
 
-/// The init of machines whose record was written by an older version.
+/// The init of machines whose record names none.
 fn default_init() -> Init {
     Init::Agent
 }

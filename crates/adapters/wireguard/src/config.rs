@@ -22,7 +22,7 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Only hubs have any.
     pub invitations: Vec<OpenInvitation>,
-    /// When the hub drops these people by itself. Agents before version 0.4 ignore this, which their digest shows.
+    /// When the hub drops these people by itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expiries: BTreeMap<PublicKey, Timestamp>,
     /// The VPN is being removed, so these settings do not bring a node back into it.

@@ -13,15 +13,15 @@ use crate::{Config, PublicKey};
 pub const PART: &str = "vpn";
 
 /// Creates the node's key unless it has one. Also returns the addresses of the node.
-pub const KEY: AgentRoute<(), (PublicKey, Vec<InterfaceAddress>)> = AgentRoute::post("its key", "/v1/vpn/key");
+pub const KEY: AgentRoute<(), (PublicKey, Vec<InterfaceAddress>)> = AgentRoute::post("its key", "/vpn/key");
 /// Answers when the tunnel has these settings, or newer ones.
-pub const CONFIGURE: AgentRoute<Config, Status> = AgentRoute::post("its tunnel", "/v1/vpn/config");
-/// The node returns to the address at its site, while its tunnel still runs. Agents before version 0.4 lack this route.
-pub const LEAVE: AgentRoute<(), ()> = AgentRoute::post("its return to its site", "/v1/vpn/leave");
-pub const REMOVE: AgentRoute<(), ()> = AgentRoute::post("the removal of its tunnel", "/v1/vpn/remove");
-pub const REPORT: AgentRoute<(), Report> = AgentRoute::get("its tunnel", "/v1/vpn");
+pub const CONFIGURE: AgentRoute<Config, Status> = AgentRoute::post("its tunnel", "/vpn/config");
+/// The node returns to the address at its site, while its tunnel still runs.
+pub const LEAVE: AgentRoute<(), ()> = AgentRoute::post("its return to its site", "/vpn/leave");
+pub const REMOVE: AgentRoute<(), ()> = AgentRoute::post("the removal of its tunnel", "/vpn/remove");
+pub const REPORT: AgentRoute<(), Report> = AgentRoute::get("its tunnel", "/vpn");
 /// The SHA-256 of the program that a hub offers to invited machines.
-pub const PROGRAM_HASH: AgentRoute<(), String> = AgentRoute::get("its program", "/v1/vpn/program");
+pub const PROGRAM_HASH: AgentRoute<(), String> = AgentRoute::get("its program", "/vpn/program");
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {

@@ -39,6 +39,7 @@ use crate::state::{backlog, home, lost_keys, orphans, removed};
 const EVENTS_MAX: usize = 1024;
 
 /// An open cluster, with everything that commands need to reach its machines.
+#[derive(Clone)]
 pub struct Opened {
     pub name: ClusterName,
     /// For its caches and locks.

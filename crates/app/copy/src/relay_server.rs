@@ -19,7 +19,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::relay::{ENDED, NODES, Nodes, OUTPUT};
 
-const OLD_AGENT: &str = "its agent is too old for copies: run `muster upgrade`";
+const OTHER_RELEASE: &str = "its agent is of another release: run `muster up`";
 
 const INPUT_ENDED: &str = "the copy was interrupted";
 
@@ -124,7 +124,7 @@ async fn connect(
 
 fn exit_reason(payload: &[u8]) -> String {
     match serde_json::from_slice::<ExecExit>(payload) {
-        Ok(exit) if exit.code == i32::from(ExitStatus::USAGE.0) => OLD_AGENT.to_owned(),
+        Ok(exit) if exit.code == i32::from(ExitStatus::USAGE.0) => OTHER_RELEASE.to_owned(),
         Ok(exit) => exit.error.unwrap_or_else(|| format!("its part of the copy ended with the code {}", exit.code)),
         Err(error) => format!("cannot parse its exit status: {error}"),
     }

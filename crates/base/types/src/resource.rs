@@ -38,6 +38,8 @@ pub enum ResourceKind {
     Configuration,
     /// The backups of the state that a controller writes on a schedule.
     Backup,
+    /// The program that runs on a node.
+    Agent,
 }
 
 impl ResourceKind {
@@ -60,6 +62,7 @@ impl ResourceKind {
             Self::File => "file",
             Self::Configuration => "configuration",
             Self::Backup => "backup",
+            Self::Agent => "agent",
         }
     }
 }

@@ -151,7 +151,6 @@ impl AgentClient {
             }
         }
         let status = self.ask(&AgentRoute::get("status", "/v1/status"), &()).await?;
-        // Agents of earlier versions issue none.
         if tickets.of(node).is_none()
             && let Ok(ticket) = self.ask(&AgentRoute::get("a ticket", "/v1/ticket"), &()).await
         {
@@ -180,54 +179,55 @@ impl AgentClient {
 
     /// Lets the node join the gossip; returns its status afterwards.
     pub async fn join(&self, request: &JoinRequest) -> Result<StatusReply, TransportError> {
-        self.ask(&AgentRoute::post("the gossip", "/v1/join"), request).await
+        self.ask(&AgentRoute::post("the gossip", "/join"), request).await
     }
 
     pub async fn members(&self, rtt_from: Option<&NodeName>) -> Result<MembersReply, TransportError> {
         let from = rtt_from.map(|node| format!("?rtt_from={node}")).unwrap_or_default();
-        self.answer(Call::get("the members", format!("/v1/members{from}"))).await
+        self.answer(Call::get("the members", format!("/members{from}"))).await
     }
 
     pub async fn info(&self) -> Result<InfoReply, TransportError> {
-        self.ask(&AgentRoute::get("its figures", "/v1/info"), &()).await
+        self.ask(&AgentRoute::get("its figures", "/info"), &()).await
     }
 
     /// Changes tags that are not set in the cluster file; returns all tags afterwards.
     pub async fn tags(&self, request: &TagsRequest) -> Result<BTreeMap<String, String>, TransportError> {
-        self.ask(&AgentRoute::post("the tags", "/v1/tags"), request).await
+        self.ask(&AgentRoute::post("the tags", "/tags"), request).await
     }
 
     /// Lists or changes the gossip keys of all members.
     pub async fn keys(&self, request: &KeysRequest) -> Result<KeysReply, TransportError> {
-        self.ask(&AgentRoute::post("the keys", "/v1/keys"), request).await
+        self.ask(&AgentRoute::post("the keys", "/keys"), request).await
     }
 
     /// Sends an order to all members through the gossip.
     pub async fn event(&self, request: &OrderRequest) -> Result<(), TransportError> {
-        self.ask(&AgentRoute::post("the event", "/v1/events"), request).await
+        self.ask(&AgentRoute::post("the event", "/events"), request).await
     }
 
     pub async fn query(&self, request: &OrderRequest) -> Result<EventStream<QueryEvent>, TransportError> {
-        self.stream(&AgentRoute::post("the query", "/v1/queries"), request).await
+        self.stream(&AgentRoute::post("the query", "/queries"), request).await
     }
 
     pub async fn reachability(&self) -> Result<EventStream<QueryEvent>, TransportError> {
-        self.stream(&AgentRoute::post("the test of reachability", "/v1/reachability"), &()).await
+        self.stream(&AgentRoute::post("the test of reachability", "/reachability"), &()).await
     }
 
     /// A stream of the gossip events that the node observes.
     pub async fn monitor(&self) -> Result<EventStream<MonitorEvent>, TransportError> {
-        self.stream(&AgentRoute::get("the monitor", "/v1/monitor"), &()).await
+        self.stream(&AgentRoute::get("the monitor", "/monitor"), &()).await
     }
 
     /// Metrics in Prometheus' text format.
     pub async fn metrics(&self) -> Result<String, TransportError> {
-        let call = Call::get("the figures", "/v1/metrics");
+        let call = Call::get("the figures", "/metrics").for_agent();
         let text = call.bytes(&mut self.open().await?, &self.shared.limits, &self.endpoint.node).await?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
     async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T, TransportError> {
+        let call = call.for_agent();
         let limits = &self.shared.limits;
         if let Some(mut connection) = self.pool.take().await {
             match call.json(&mut connection, limits, &self.endpoint.node).await {
@@ -263,12 +263,12 @@ impl AgentClient {
 
     /// Applies a document, or joins if the same one is being applied. Dropping the stream does not stop the work.
     pub async fn apply(&self, request: &ApplyRequest) -> Result<EventStream<ApplyEvent>, TransportError> {
-        self.stream(&AgentRoute::post("the configuration", "/v1/config"), request).await
+        self.stream(&AgentRoute::post("the configuration", "/config"), request).await
     }
 
     /// Runs health checks on the node. Dropping the stream stops them.
     pub async fn checks(&self, checks: &[Check]) -> Result<EventStream<CheckEvent>, TransportError> {
-        self.stream(&AgentRoute::post("the health checks", "/v1/checks"), checks).await
+        self.stream(&AgentRoute::post("the health checks", "/checks"), checks).await
     }
 
     /// The last `lines` lines of the configuration's output, of one step or of all; then new lines, if `follow` is set.
@@ -279,7 +279,7 @@ impl AgentClient {
         follow: bool,
     ) -> Result<EventStream<LogLine>, TransportError> {
         let step = step.map(|step| format!("&step={}", percent_encode(step))).unwrap_or_default();
-        self.events(Call::get("the logs", format!("/v1/logs?lines={lines}&follow={follow}{step}"))).await
+        self.events(Call::get("the logs", format!("/logs?lines={lines}&follow={follow}{step}"))).await
     }
 
     /// Runs a command. Dropping the stream stops it.
@@ -289,9 +289,6 @@ impl AgentClient {
     }
 
     /// As `exec`, with a command whose words need not be UTF-8; it replaces the request's own.
-    ///
-    /// Short UTF-8 commands work with agents of every version. With others, older agents respond that no command was
-    /// given.
     pub async fn exec_words(
         &self,
         request: &ExecRequest,
@@ -335,7 +332,7 @@ impl AgentClient {
     ) -> Result<Option<WorkerStream>, TransportError> {
         let queues: Vec<&str> = queues.iter().map(QueueName::as_str).collect();
         // None of these characters needs escaping in a URL.
-        let path = format!("/v1/worker?group={group}&queues={}", queues.join(","));
+        let path = format!("/worker?group={group}&queues={}", queues.join(","));
         self.upgraded(Call { upgrade: Some("muster-worker"), ..Call::get("its worker", path) }).await
     }
 
@@ -350,7 +347,7 @@ impl AgentClient {
     /// `None` if the agent answers without switching protocols.
     async fn upgraded(&self, call: Call) -> Result<Option<WorkerStream>, TransportError> {
         let node = &self.endpoint.node;
-        let call = Call { method: Method::POST, ..call }.under(&self.shared);
+        let call = Call { method: Method::POST, ..call }.under(&self.shared).for_agent();
         let mut connection = match self.pool.take().await {
             Some(connection) => connection,
             None => self.open().await?,
@@ -365,6 +362,7 @@ impl AgentClient {
     }
 
     async fn events<T: DeserializeOwned>(&self, call: Call) -> Result<EventStream<T>, TransportError> {
+        let call = call.for_agent();
         let limits = &self.shared.limits;
         if let Some(mut connection) = self.pool.take().await {
             match call.send(&mut connection, limits, &self.endpoint.node).await {

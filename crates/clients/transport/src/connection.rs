@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode, header};
-use muster_api::{AgentRoute, ApiError, GENERATION_HEADER};
+use muster_api::{AgentRoute, ApiError, GENERATION_HEADER, upgrade};
 use muster_http_api::{Body, Connection, Duplex, Pool, body, watch_connection};
 use muster_provider::Dialer;
 use muster_stdx::Supervisor;
@@ -109,6 +109,11 @@ impl Call {
         Self { generation: shared.generation.load(Ordering::Relaxed), ..self }
     }
 
+    /// Turns a route of the agent into its path in this program's protocol.
+    pub(crate) fn for_agent(self) -> Self {
+        Self { path: upgrade::path_of(&self.path), ..self }
+    }
+
     fn request(&self, node: &NodeName) -> Request<Body> {
         let mut request = Request::builder()
             .method(&self.method)
@@ -145,11 +150,14 @@ impl Call {
             return Ok(response);
         }
         let body = read(limits, node, operation, response.into_body(), ERROR_BYTES_MAX).await?;
-        let error = serde_json::from_slice(&body).unwrap_or_else(|_| ApiError {
+        let mut error = serde_json::from_slice(&body).unwrap_or_else(|_| ApiError {
             code: "unknown".to_owned(),
             message: format!("it responded with {status}"),
             hint: String::new(),
         });
+        if status == StatusCode::NOT_FOUND && self.path.starts_with(&upgrade::path_of("/")) {
+            error = ApiError::other_protocol();
+        }
         Err(TransportError::Refused { node: node.clone(), operation, status: status.as_u16(), error })
     }
 

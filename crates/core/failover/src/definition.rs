@@ -186,11 +186,6 @@ impl Definition {
         }
     }
 
-    /// Whether it has settings that agents of protocol 0 would ignore.
-    pub fn needs_current_agents(&self) -> bool {
-        !is_default(&self.program.options) || self.instances.is_some() || self.power_fencing
-    }
-
     /// Whether packages and people can start it by themselves, although it must not run twice.
     pub fn can_start_unleased(&self) -> bool {
         self.instances.is_none() && matches!(self.program.kind, Kind::Unit { .. } | Kind::Ocf { .. })

@@ -15,7 +15,7 @@ pub const CATALOG_PATH: &str = "/v1/services/catalog";
 /// Takes a `Query`, returns a `NodeStatus`.
 pub const STATUS_PATH: &str = "/v1/services/status";
 /// Takes the name of a service, returns the end of its log.
-pub const LOG_PATH: &str = "/v1/services/log";
+pub const LOG_PATH: &str = "/services/log";
 
 /// Begins the lines that watchdogs write to the log of a service. The fencing token follows.
 pub const LOG_MARK: &str = "--- muster ";

@@ -2,6 +2,7 @@
 //! Pure: no clock, no I/O; the same inputs give the same plan.
 
 mod batch;
+mod growth;
 pub mod healing;
 mod input;
 mod match_machines;
@@ -15,6 +16,7 @@ mod text;
 mod turns;
 
 pub use batch::Batch;
+pub use growth::Growth;
 pub use input::{
     BackupPolicy, Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed,
     Policy, Recorded,

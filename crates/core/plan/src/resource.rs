@@ -136,6 +136,7 @@ impl ResourceChange {
 
     /// `remove service db`.
     pub fn title(&self) -> String {
-        format!("{} {} {}", self.verb.as_str(), self.kind, self.name).trim_end().to_owned()
+        let verb = if self.kind == ResourceKind::Agent { "upgrade" } else { self.verb.as_str() };
+        format!("{verb} {} {}", self.kind, self.name).trim_end().to_owned()
     }
 }

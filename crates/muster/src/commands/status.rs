@@ -86,12 +86,6 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         let message = format!("The health checks ran {} ago; to run them now, use `muster drift`.", age(seen));
         context.printer.note(&message);
     }
-    let behind = upgrade::behind(&document).len();
-    if behind > 0 {
-        let agents = if behind == 1 { "1 agent is".to_owned() } else { format!("{behind} agents are") };
-        let (cluster, version) = (&document.cluster, upgrade::VERSION);
-        context.printer.hint(&format!("{agents} older than {version}: update them with `muster upgrade {cluster}`"));
-    }
     Ok(status)
 }
 

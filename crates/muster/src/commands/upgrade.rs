@@ -18,11 +18,10 @@ use crate::options::DrainOptions;
 
 /// Update the agents of a cluster to the version of this program
 ///
-/// Each node is drained, restarted with this program, checked and put back into service, as by `muster node reboot`. Stops
-/// at the first failure and leaves the other nodes unchanged. Older agents work with a newer program, so the update is not
-/// urgent. On existing hosts, only the agent is restarted: the machine keeps running. Highly available services are
-/// stopped in an orderly way and moved before the agent of their node restarts. A controller that is reached by SSH gets this
-/// program first. Afterwards, `muster up` applies the changes of the built-in recipes.
+/// `muster up` does this by itself, so you need this command only to upgrade without any other change. One node goes first.
+/// If its new agent fails, the former one runs again, and the other nodes stay unchanged. On hosts and in clouds, only the
+/// agent restarts; sandbox nodes, containers and virtual machines are drained and restart with their data. Highly available
+/// services move away before the agent of their node restarts. A controller that is reached by SSH gets this program first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster upgrade --dry-run\n  muster upgrade\n  muster upgrade demo --batch 10%")]
 pub(crate) struct Args {

@@ -1,10 +1,11 @@
 //! Starts the agent. `run` is its one entry point; the hidden commands differ only in where they find its `AgentStart`.
 //!
-//! Units, scripts and supervisors keep naming these commands while the program is replaced by a newer or an older one, so their
+//! Units, scripts and supervisors keep naming these commands while the program is replaced by an upgrade, so their
 //! spellings stay.
 
 use std::path::PathBuf;
 
+use muster_agent::upgrade::{Start, Upgrade};
 use muster_agent::{Agent, AgentConfig, NodeLimits};
 use muster_console::output::{Format, Printer};
 use muster_provider::AgentStart;
@@ -63,7 +64,23 @@ impl Command {
 
 /// Runs the agent until it is terminated; returns the exit code.
 fn run(start: AgentStart) -> i32 {
-    config(start).and_then(serve).map_or_else(|error| failure(error.as_ref()), |()| 0)
+    run_this_or_former(start).map_or_else(|error| failure(error.as_ref()), |()| 0)
+}
+
+fn run_this_or_former(start: AgentStart) -> anyhow::Result<()> {
+    let bootstrap = start.user_data.clone();
+    let config = config(start)?;
+    let upgrade = Upgrade::of(&config.state_dir);
+    if let Start::FormerAgent(program) = upgrade.begin(&std::env::current_exe()?)? {
+        config.ready.into_iter().for_each(|report| report());
+        return Err(upgrade.run_former(&program, bootstrap.expose()).into());
+    }
+
+    let result = serve(config, &upgrade);
+    if let Err(error) = &result {
+        upgrade.fail(&chain(error.as_ref()))?;
+    }
+    result
 }
 
 fn failure(error: &(dyn std::error::Error + 'static)) -> i32 {
@@ -90,7 +107,7 @@ fn config(start: AgentStart) -> anyhow::Result<AgentConfig> {
     })
 }
 
-fn serve(config: AgentConfig) -> anyhow::Result<()> {
+fn serve(config: AgentConfig, upgrade: &Upgrade) -> anyhow::Result<()> {
     // If the console is gone, reporting that error to the console would end the program.
     let log =
         tracing_subscriber::fmt().with_writer(muster_stdx::bounded_stderr).with_ansi(false).log_internal_errors(false);
@@ -98,14 +115,14 @@ fn serve(config: AgentConfig) -> anyhow::Result<()> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     // One thread is enough, because nodes are small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
-    runtime.block_on(serve_until_terminated(config))?;
+    runtime.block_on(serve_until_terminated(config, upgrade))?;
     // Its tasks would end the steps and commands that they have started, which must outlast a restart of the agent.
     std::mem::forget(runtime);
     Ok(())
 }
 
 /// After SIGTERM, the agent keeps renewing the leases of its services until they have stopped.
-async fn serve_until_terminated(config: AgentConfig) -> anyhow::Result<()> {
+async fn serve_until_terminated(config: AgentConfig, upgrade: &Upgrade) -> anyhow::Result<()> {
     let mut agent = Agent::build(config)?;
     let (shutdown, mut terminate) = (agent.take_shutdown(), signal(SignalKind::terminate())?);
     let mut running = Box::pin(agent.run(tokio_util::sync::CancellationToken::new()));
@@ -114,7 +131,8 @@ async fn serve_until_terminated(config: AgentConfig) -> anyhow::Result<()> {
         shutdown.await;
     };
     tokio::select! {
-        // The process ends after either.
+        // The process ends after each of these.
+        reason = upgrade.expiry() => anyhow::bail!(reason),
         result = &mut running => result?,
         () = ending => std::mem::forget(running),
     }

@@ -1,4 +1,4 @@
-//! The requests that find and end the access of a person on a node. Agents before version 0.4 do not have these routes.
+//! The requests that find and end the access of a person on a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,16 +9,16 @@ use crate::{AgentRoute, OwnerLogin};
 
 /// Changes nothing.
 pub const FIND_ACCESS: AgentRoute<Credentials, FoundAccess> =
-    AgentRoute::post("the access of a person", "/v1/access/find");
-/// Changes nothing. Agents have it since version 0.5.
-pub const LIST_KEYS: AgentRoute<KeySearch, NodeKeys> = AgentRoute::post("the keys of all accounts", "/v1/access/keys");
-pub const ENDED_ACCESS: AgentRoute<(), NodeEndings> = AgentRoute::get("the access that has ended", "/v1/access/ended");
+    AgentRoute::post("the access of a person", "/access/find");
+/// Changes nothing.
+pub const LIST_KEYS: AgentRoute<KeySearch, NodeKeys> = AgentRoute::post("the keys of all accounts", "/access/keys");
+pub const ENDED_ACCESS: AgentRoute<(), NodeEndings> = AgentRoute::get("the access that has ended", "/access/ended");
 /// Can be repeated.
-pub const END_ACCESS: AgentRoute<EndAccess, NodeEndings> = AgentRoute::post("the end of access", "/v1/access/ended");
+pub const END_ACCESS: AgentRoute<EndAccess, NodeEndings> = AgentRoute::post("the end of access", "/access/ended");
 
 /// Closes the sessions that are attributed to these credentials, and returns those that may be.
 pub const CLOSE_SESSIONS: AgentRoute<Credentials, Vec<Session>> =
-    AgentRoute::post("the end of sessions", "/v1/access/close");
+    AgentRoute::post("the end of sessions", "/access/close");
 
 /// What a person logs in with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -27,7 +27,11 @@ pub struct ApiError {
 /// The response to `GET /v1/status`. With `?drift=true`, the node also compares its configuration with its current state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReply {
+    /// The release of its agent.
     pub version: String,
+    /// See `upgrade::PROTOCOL`.
+    #[serde(default)]
+    pub protocol: u32,
     pub cluster: ClusterName,
     pub node: NodeName,
     /// Changes with every boot of the machine.
@@ -101,7 +105,6 @@ pub struct NodeFacts {
     pub kernel: String,
     /// `ID` and `VERSION_ID` of os-release: `debian 12`.
     pub os: String,
-    /// Agents before version 0.5 report neither this, nor `family` and `codename`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
     /// `debian`, `redhat`, or else the system's own id.
@@ -110,7 +113,7 @@ pub struct NodeFacts {
     /// Of the system's release, if it has one: `bookworm`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub codename: String,
-    /// The addresses that other machines can use; agents before version 0.3 report none.
+    /// The addresses that other machines can use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub interfaces: Vec<muster_types::InterfaceAddress>,
     /// Missing if the node has only some processors of its machine, or if its cores differ.
@@ -195,7 +198,7 @@ pub struct RenewRequest {
     pub certificate: String,
 }
 
-/// The body of `POST /v1/config`, which applies a cloud-config document. The response is a stream of `ApplyEvent`. Sending the
+/// The body of `POST /config`, which applies a cloud-config document. The response is a stream of `ApplyEvent`. Sending the
 /// same document again while it is applied joins the stream from its start. A generation older than the newest is rejected (409).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyRequest {
@@ -205,10 +208,9 @@ pub struct ApplyRequest {
     /// Time limit for commands without a `timeout` of their own, if longer than the agent's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step_timeout_ms: Option<u64>,
-    /// Runs reload steps again even if nothing has changed. Agents of earlier versions ignore it.
+    /// Runs reload steps again even if nothing has changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reload: bool,
-    /// Agents before version 0.4 ignore it.
     #[serde(default)]
     pub origins: crate::Origins,
     /// The document is refused unless the node has an open trial.
@@ -220,7 +222,7 @@ pub struct ApplyRequest {
     /// The steps whose sources the sender would fetch for the node. If the node cannot, it fails before its first change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offered_sources: Vec<String>,
-    /// The document is refused unless this contains the last run that the node has seen. Agents before version 0.5 ignore it.
+    /// The document is refused unless this contains the last run that the node has seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Box<crate::lineage::Lineage>>,
 }
@@ -248,7 +250,7 @@ pub enum ApplyEvent {
         step: String,
         index: usize,
         total: usize,
-        /// Its time limit, counted from now; absent from older agents, which have none.
+        /// Its time limit, counted from now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timeout_ms: Option<u64>,
     },
@@ -285,7 +287,7 @@ pub enum LogStream {
     Stderr,
 }
 
-/// A line of the stream from `GET /v1/logs?lines=N&step=ID&follow=true`: the output of configuration steps.
+/// A line of the stream from `GET /logs?lines=N&step=ID&follow=true`: the output of configuration steps.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[schemars(
     description = "A line of output of a node's configuration step. Without a node, `muster logs` prints lines of the schema `up-line`."
@@ -310,7 +312,7 @@ pub enum CheckKind {
     Url { url: String },
     /// A command that exits 0.
     Command { command: Vec<String> },
-    /// A systemd unit is active. Agents before version 0.5 do not know this kind.
+    /// A systemd unit is active.
     Unit { name: String },
     /// A login to a database that uses `MySQL`'s protocol.
     Mysql(MysqlLogin),
@@ -341,7 +343,7 @@ pub struct Check {
     pub kind: CheckKind,
     /// How long it may keep failing before the node counts as failed.
     pub timeout_ms: u64,
-    /// How long it must pass without interruption. Agents of earlier versions accept the first success.
+    /// How long it must pass without interruption.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stable_ms: u64,
 }
@@ -372,7 +374,7 @@ impl HealthReport {
     }
 }
 
-/// `POST /v1/checks` takes `Vec<Check>` and returns a stream of these events, which ends when all checks have passed or
+/// `POST /checks` takes `Vec<Check>` and returns a stream of these events, which ends when all checks have passed or
 /// one has finally failed. A failing check is retried with growing pauses until its time is up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckEvent {
@@ -410,7 +412,7 @@ pub struct ExecHead {
     #[serde(flatten)]
     pub request: ExecRequest,
     /// The length in bytes of the command's words in the following `Request` frames, each terminated by a zero byte. The
-    /// request's own `command` is then empty: agents that do not support this respond that no command was given.
+    /// request's own `command` is then empty.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub words_bytes: usize,
 }
@@ -428,7 +430,7 @@ pub struct ExecExit {
     pub code: i32,
     /// Why it could not be started.
     pub error: Option<String>,
-    /// How many bytes of standard input the command has read. `None` on a terminal, and from agents that do not count.
+    /// How many bytes of standard input the command has read. `None` on a terminal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdin_bytes: Option<u64>,
 }

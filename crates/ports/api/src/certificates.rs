@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::AgentRoute;
 
-pub const CERTIFICATES: AgentRoute<(), InstalledCertificates> = AgentRoute::get("the certificates", "/v1/certificates");
+pub const CERTIFICATES: AgentRoute<(), InstalledCertificates> = AgentRoute::get("the certificates", "/certificates");
 /// Returns a certificate request in PEM, for the same new key until a certificate for it is installed.
 pub const CERTIFICATE_REQUEST: AgentRoute<CertificateDefinition, String> =
-    AgentRoute::post("a certificate request", "/v1/certificates/request");
+    AgentRoute::post("a certificate request", "/certificates/request");
 pub const INSTALL_CERTIFICATES: AgentRoute<InstallCertificates, InstalledCertificates> =
-    AgentRoute::post("the installation of certificates", "/v1/certificates");
+    AgentRoute::post("the installation of certificates", "/certificates");
 
-/// By the names of the entries. Agents before version 0.4 do not have this route.
+/// By the names of the entries.
 pub const INSTALLED_TRUST: AgentRoute<(), BTreeMap<String, Trust>> =
-    AgentRoute::get("the revocation lists", "/v1/certificates/trust");
+    AgentRoute::get("the revocation lists", "/certificates/trust");
 
 /// The type of a new key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]

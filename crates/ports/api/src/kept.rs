@@ -12,10 +12,10 @@ use crate::{AgentRoute, ChangeRules, StatusReply};
 pub const KEPT_PART: &str = "kept";
 
 /// Answers with those of the named items that are still kept.
-pub const CHANGE_KEPT: AgentRoute<KeptRequest, Vec<Kept>> = AgentRoute::post("what it has kept", "/v1/config/kept");
+pub const CHANGE_KEPT: AgentRoute<KeptRequest, Vec<Kept>> = AgentRoute::post("what it has kept", "/config/kept");
 
 /// The owner calls it for one node at a time, after all nodes have their documents.
-pub const SETTLE_SHARED: AgentRoute<SharedRequest, ()> = AgentRoute::post("its shared files", "/v1/config/shared");
+pub const SETTLE_SHARED: AgentRoute<SharedRequest, ()> = AgentRoute::post("its shared files", "/config/shared");
 
 /// What the owner has decided about files that several nodes may see.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ impl StatusReply {
     /// The entry of `parts` that says whether the machine was protected when it got its last document.
     pub const PROTECTED: &str = "protected";
 
-    /// `None` if an agent before 0.4.0 has got that document.
+    /// `None` if the node has not recorded it.
     pub fn is_protected(&self) -> Option<bool> {
         self.parts.get(Self::PROTECTED)?.as_bool()
     }

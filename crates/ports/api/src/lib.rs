@@ -22,6 +22,7 @@ mod route;
 pub mod sentences;
 mod status;
 mod trial;
+pub mod upgrade;
 
 pub use agent::{
     ApiError, ApplyEvent, ApplyRequest, Check, CheckEvent, CheckKind, CheckState, ConfigPhase, ConfigState,

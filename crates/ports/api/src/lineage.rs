@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentRoute, StatusReply};
 
-/// Can be repeated. A node that refuses answers with its last run. Agents before version 0.5 do not have this route.
-pub const BEGIN_RUN: AgentRoute<BeginRun, Option<LastRun>> = AgentRoute::post("the beginning of a run", "/v1/run");
+/// Can be repeated. A node that refuses answers with its last run.
+pub const BEGIN_RUN: AgentRoute<BeginRun, Option<LastRun>> = AgentRoute::post("the beginning of a run", "/run");
 
 /// The entry of `StatusReply::parts` with the last run that the node has seen.
 pub const LAST_RUN_PART: &str = "last_run";

@@ -14,7 +14,7 @@ use crate::AgentRoute;
 pub const GOSSIP_PORT: u16 = 7376;
 
 /// Makes a member tell the others that these nodes were removed permanently.
-pub const FORGET_NODES: AgentRoute<[NodeName], ()> = AgentRoute::post("the gossip", "/v1/members/forget");
+pub const FORGET_NODES: AgentRoute<[NodeName], ()> = AgentRoute::post("the gossip", "/members/forget");
 
 /// The body of `POST /v1/join`, by which a node joins the gossip. The response is a `StatusReply`, sent once the node has
 /// synchronised with one of the contacts, or has tried for a while. Repeating the request changes nothing.

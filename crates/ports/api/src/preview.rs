@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentRoute, Kept, Origins, Removal};
 
-/// Changes nothing on the node. Agents before version 0.4 do not have this route.
+/// Changes nothing on the node.
 pub const PREVIEW: AgentRoute<PreviewRequest, Preview> =
-    AgentRoute::post("the preview of a configuration", "/v1/config/preview").slow();
+    AgentRoute::post("the preview of a configuration", "/config/preview").slow();
 
-/// Changes nothing on the node. Agents before version 0.5 do not have this route.
+/// Changes nothing on the node.
 pub const OBSERVE: AgentRoute<ObserveRequest, Observed> =
-    AgentRoute::post("its differences from a configuration", "/v1/config/observe").slow();
+    AgentRoute::post("its differences from a configuration", "/config/observe").slow();
 
 /// The ids of the steps of `ensure` whose tests do not pass. The status leaves them out.
-pub const FAILING_TESTS: AgentRoute<(), Vec<String>> = AgentRoute::get("its tests", "/v1/config/tests").slow();
+pub const FAILING_TESTS: AgentRoute<(), Vec<String>> = AgentRoute::get("its tests", "/config/tests").slow();
 
 /// The owner has run scripts of recipes. What they have changed in the software of recipes is no drift.
 pub const ACCEPT_CHANGES: AgentRoute<muster_types::Generation, ()> =
-    AgentRoute::post("the changes by scripts", "/v1/config/accept");
+    AgentRoute::post("the changes by scripts", "/config/accept");
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PreviewRequest {

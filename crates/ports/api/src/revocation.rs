@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::AgentRoute;
 
-/// Never gives access. Agents before version 0.4 do not have this route.
-pub const REVOKE: AgentRoute<RevokeRequest, Revoked> =
-    AgentRoute::post("the revocation of access", "/v1/config/revoke");
+/// Never gives access.
+pub const REVOKE: AgentRoute<RevokeRequest, Revoked> = AgentRoute::post("the revocation of access", "/config/revoke");
 
 /// A status has this part from such a request until the next document: its `hash` if nothing is left to end, or else null.
 pub const REVOKED_PART: &str = "revoked";

@@ -1,4 +1,4 @@
-//! The requests by which a node gets the new keys of its cluster. Agents before version 0.4 do not have these routes.
+//! The requests by which a node gets the new keys of its cluster.
 
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::AgentRoute;
 
 /// The certificates of the CAs that the node trusts, PEM.
-pub const TRUSTED: AgentRoute<(), String> = AgentRoute::get("the trusted CAs", "/v1/trust");
+pub const TRUSTED: AgentRoute<(), String> = AgentRoute::get("the trusted CAs", "/trust");
 /// Refused if the node's own certificate or that of the caller would no longer be trusted.
-pub const TRUST: AgentRoute<TrustOrder, ()> = AgentRoute::post("the change of the trusted CAs", "/v1/trust");
+pub const TRUST: AgentRoute<TrustOrder, ()> = AgentRoute::post("the change of the trusted CAs", "/trust");
 /// Changes only this node, so that the key does not travel under the old one.
-pub const GOSSIP_KEY: AgentRoute<GossipKeyOrder, ()> = AgentRoute::post("the key of the gossip", "/v1/keyring");
+pub const GOSSIP_KEY: AgentRoute<GossipKeyOrder, ()> = AgentRoute::post("the key of the gossip", "/keyring");
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TrustOrder {

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentRoute, OwnerLogin};
 
-/// Every request can be repeated. Agents before version 0.4 do not have this route.
+/// Every request can be repeated.
 pub const TRIAL: AgentRoute<TrialRequest, TrialStage> =
-    AgentRoute::post("the trial of its configuration", "/v1/config/trial");
+    AgentRoute::post("the trial of its configuration", "/config/trial");
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TrialRequest {
@@ -63,8 +63,8 @@ pub enum TrialStage {
     Failed(String),
 }
 
-/// The units that the configuration on trial has started, reloaded or stopped. Agents before version 0.5 do not have this route.
-pub const TOUCHED_UNITS: AgentRoute<(), TouchedUnits> = AgentRoute::get("its units", "/v1/config/trial/units");
+/// The units that the configuration on trial has started, reloaded or stopped.
+pub const TOUCHED_UNITS: AgentRoute<(), TouchedUnits> = AgentRoute::get("its units", "/config/trial/units");
 
 pub type TouchedUnits = std::collections::BTreeMap<String, TouchedUnit>;
 

@@ -19,6 +19,7 @@ pub struct Capabilities<'a> {
     pub resize: Option<&'a dyn Resize>,
     /// Without it, machines get the current program when they boot.
     pub agent_update: Option<&'a dyn AgentUpdate>,
+    pub supervised: Option<&'a dyn Supervised>,
     pub bulk_removal: Option<&'a dyn BulkRemoval>,
     pub progress: Option<&'a dyn Progress>,
     /// Without it, the list of machines must be polled.
@@ -59,6 +60,12 @@ pub trait Resize: Send + Sync {
 pub trait AgentUpdate: Send + Sync {
     /// Replaces the agent by this program and restarts it, while the machine keeps running.
     async fn update_agent(&self, id: &MachineId) -> Result<(), ProviderError>;
+}
+
+/// For machines that are children of one process, which gives them their program when they boot.
+pub trait Supervised: Send + Sync {
+    /// Whether that process cannot give them this program. It is replaced once all its machines have stopped.
+    fn needs_new_supervisor(&self) -> bool;
 }
 
 /// For machines that share processors: those that remain during a removal would be busy with the failures of the others.

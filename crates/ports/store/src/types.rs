@@ -209,12 +209,18 @@ pub struct NodeRecord {
     /// Whether the last requested drain has ended; `drained` is set when it begins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_drain_complete: bool,
-    /// In the phase `failed`: whether an update of its packages was the cause.
+    /// In the phase `failed`: whether an update of its packages was the cause. `None` if it was not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_in_update: Option<bool>,
     /// The start of an update of its packages after which it has not passed its checks yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub updating_since: Option<Timestamp>,
+    /// The release of its agent when a run last reached it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_release: Option<String>,
+    /// An upgrade of its agent has begun, and has not succeeded. Nothing repairs or replaces the node by itself meanwhile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_upgrading: bool,
     /// The file declares that its machine holds data: it must not be removed unless the node is named explicitly.
     #[serde(default)]
     pub keep: bool,

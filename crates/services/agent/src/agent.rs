@@ -82,6 +82,7 @@ impl Agent {
             facts,
             memory_kills,
             identity: Identity::open(&state_dir, bootstrap)?,
+            upgrade: crate::upgrade::Upgrade::of(&state_dir),
             state_dir,
             root,
             usage: Usage::new(),

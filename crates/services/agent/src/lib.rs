@@ -20,6 +20,7 @@ mod routes;
 mod serve;
 mod services;
 mod status;
+pub mod upgrade;
 mod vpn;
 mod worker;
 

@@ -27,6 +27,7 @@ pub(crate) struct Node {
     pub(crate) memory_kills: MemoryKills,
     /// Each part keeps its files in this folder, under names of its own.
     pub(crate) state_dir: PathBuf,
+    pub(crate) upgrade: crate::upgrade::Upgrade,
     /// The root of the node's files: `/`, except in tests.
     pub(crate) root: PathBuf,
     pub(crate) identity: Identity,

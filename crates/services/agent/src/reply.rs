@@ -33,6 +33,10 @@ impl Refusal {
         Self { status, error: ApiError { code: code.to_owned(), message: message.into(), hint: String::new() } }
     }
 
+    pub(crate) fn of(status: StatusCode, error: ApiError) -> Self {
+        Self { status, error }
+    }
+
     pub(crate) fn hint(mut self, hint: &str) -> Self {
         hint.clone_into(&mut self.error.hint);
         self

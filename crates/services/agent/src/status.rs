@@ -40,7 +40,8 @@ impl Status {
         let node = &self.node;
         let summary = node.identity.summary();
         let mut status = StatusReply {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: muster_types::upgrade::RELEASE.to_owned(),
+            protocol: muster_api::upgrade::PROTOCOL,
             cluster: node.cluster.clone(),
             node: node.name.clone(),
             boot_id: node.boot.id.clone(),

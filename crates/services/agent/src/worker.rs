@@ -91,7 +91,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
     });
     worker.replace_inherited();
     parts.status(Arc::clone(&worker));
-    parts.routes(When::Enrolled, worker).post("/v1/worker", connect);
+    parts.routes(When::Enrolled, worker).post("/worker", connect);
 }
 
 /// Makes sure that the node's worker runs, and connects the caller to it. 204 means that it needs no connection now; try

@@ -21,6 +21,7 @@ mod redact;
 mod report;
 mod resources;
 mod run;
+mod upgrade;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 pub use agents::output::{Output, output};
@@ -69,3 +70,4 @@ pub use run::ownership::Ownership;
 pub use run::rollout::plan::RolloutFiles;
 pub use run::rollout::safeguards::{ServiceUpdates, WatchedService};
 pub use run::update::{SESSIONS_SCRIPT, update_script};
+pub use upgrade::plan::{AgentUpgrade, Restart};

@@ -51,7 +51,7 @@ pub fn receive() -> io::Result<()> {
 }
 
 fn work(input: Receiver<(u32, Vec<u8>)>) -> io::Result<Outcome> {
-    let unexpected = || io::Error::other("unexpected message; run `muster upgrade`");
+    let unexpected = || io::Error::other("unexpected message; run `muster up`");
     let ToReceiver::Start { destination, manifest, identity, address } = next_message(&input)? else {
         return Err(unexpected());
     };

@@ -40,7 +40,7 @@ impl Output {
         Ok(!buffer.is_empty())
     }
 
-    /// It may arrive before the last of the data. Older programs just exit.
+    /// It may arrive before the last of the data. A program that is killed sends none.
     fn length(&self) -> Option<usize> {
         str::from_utf8(&self.stderr).ok()?.strip_prefix(LENGTH)?.strip_suffix('\n')?.parse().ok()
     }
@@ -98,7 +98,7 @@ fn refusal(complaint: &str) -> io::Error {
     marked.unwrap_or_else(|| unmarked_refusal(complaint))
 }
 
-/// The same for the words of the container engine, or of a program before 0.4.0.
+/// The same for the words of the container engine.
 fn unmarked_refusal(complaint: &str) -> io::Error {
     let said = complaint.trim().trim_start_matches("agent: ");
     let kinds = [

@@ -45,16 +45,9 @@ impl Qemu {
         })
     }
 
-    /// The program runs in the machines, and the supervisor must be able to start them.
+    /// The program runs in the machines.
     fn check_programs(&self, image: &str) -> Result<(), ProviderError> {
-        muster_provider::require_static(&self.client.program, &format!("the image `{image}`"))?;
-        self.client.older_supervisor().map_or(Ok(()), |pid| Err(self.outdated("add virtual machines", pid)))
-    }
-
-    fn outdated(&self, operation: &'static str, pid: u32) -> ProviderError {
-        let scope = &self.client.scope;
-        ProviderError::permanent(operation, "an older muster has started the cluster's supervisor")
-            .hint(format!("restart it, which keeps all data: `muster stop {scope}`, `kill {pid}`, `muster up`"))
+        muster_provider::require_static(&self.client.program, &format!("the image `{image}`"))
     }
 }
 
@@ -183,9 +176,6 @@ impl Disks for Qemu {
 
     async fn attach_disk(&self, id: &MachineId, name: &str, size: ByteSize) -> Result<Disk, ProviderError> {
         const OPERATION: &str = "add a disk";
-        if let Some(pid) = self.client.supervisor_without(|identity| identity.disks) {
-            return Err(self.outdated(OPERATION, pid));
-        }
         self.client
             .request(OPERATION, Request::Disk { id: id.clone(), name: name.to_owned(), size: Some(size) }, id)
             .await?;

@@ -32,7 +32,7 @@ struct Port {
     /// The provider that has published it.
     kind: Kind,
     publication: Mutex<Publication>,
-    /// Finds owners of connections in the machine's network; not passed by a provider of an older version.
+    /// Finds owners of connections in the machine's network; a port for all users may lack it.
     owners: Option<Arc<SocketOwners>>,
     /// Selects the next node, round-robin.
     turn: AtomicUsize,

@@ -191,7 +191,7 @@ async fn with_unrecorded(mut adopted: Adopted, opened: &Opened) -> Result<Adopte
 }
 
 /// The keys may have been rotated after the backup, and new nodes could not join with the old ones.
-async fn recover_gossip_keys(opened: &Opened, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn recover_gossip_keys(opened: &Opened, context: &Context) -> Result<(), Failure> {
     let context = Context { cluster: Some(opened.name.to_string()), ..context.quiet() };
     let asking = async {
         let peers = GossipClient::open(None, &context).await?;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
-use muster_engine::certificates::CertificateError;
 use muster_pki::named::Authorities;
 use muster_stdx::chain;
 use muster_store::NodeRecord;
@@ -39,7 +38,7 @@ async fn learn_certificates(opened: &Opened, records: &[NodeRecord], context: &C
                     unknown.entry(ca).or_default().insert(record.name.as_str());
                 }
             }
-            Ok(Err(CertificateError::OldAgent)) | Err(_) => {}
+            Err(_) => {}
             Ok(Err(error)) => {
                 context.reporter.warning(&format!("cannot read the revocations of {}: {}", record.name, chain(&error)));
             }

@@ -75,23 +75,17 @@ pub(super) async fn verify(compiled: &mut Compiled, opened: &Opened, context: &C
         let link = links.node(&node.name, *node.addresses.first()?);
         tokio::time::timeout(ANSWER_TIMEOUT, link.status()).await.ok()
     }));
-    let (replies, mut doubted, mut outdated) = (replies.await, Vec::new(), Vec::new());
+    let (replies, mut doubted) = (replies.await, Vec::new());
     let is_mixed_up = replies.iter().any(|reply| matches!(reply, Some(Err(LinkError::Untrusted { .. }))));
     for (node, reply) in nodes.iter().zip(replies) {
         match reply {
-            Some(Ok(status)) => outdated.extend(status.facts.interfaces.is_empty().then_some(node.name.as_str())),
+            Some(Ok(_)) => {}
             None if !is_mixed_up => {}
             _ => doubted.push(node.name.clone()),
         }
     }
     if is_mixed_up {
         hosts.provider.check_logins();
-    }
-    if !outdated.is_empty() {
-        let nodes = fold_names(outdated);
-        context.reporter.report(Report::Advice(&format!(
-            "the old agents of {nodes} cannot keep the passwords, modes and mounts that hosts have: run `muster upgrade`"
-        )));
     }
     let unknown =
         hosts.announced("reading the claims of the hosts", Box::pin(renumber(compiled, opened, &doubted))).await?;

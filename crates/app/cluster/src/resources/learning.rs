@@ -34,8 +34,8 @@ pub async fn learn_endings(
     for (record, answer) in
         on_each(&opened.links()?, &records, |_, link| async move { link.ask(&ENDED_ACCESS, &()).await }).await
     {
-        if answer.as_ref().err().is_none_or(|error| error.is_refused("not_found")) {
-            reported.merge(&answer.unwrap_or_default().endings);
+        if let Ok(answer) = answer {
+            reported.merge(&answer.endings);
             answered.insert(record.name.clone());
         }
     }

@@ -102,7 +102,11 @@ async fn lacking(opened: &Opened, endings: &Endings, is_asked: impl Fn(&NodeName
         on_each(&opened.links()?, &records, |_, link| async move { endings::missing(&*link, endings).await }).await;
     let mut lacking = Vec::new();
     for (record, answer) in answers {
-        let reason = answer.unwrap_or_else(|error| error.is_refused("not_found").then(|| endings::explain(&error)));
+        let reason = answer.unwrap_or_else(|error| {
+            let people = endings.in_force().map(|ending| ending.person.as_str()).collect::<Vec<_>>().join(", ");
+            let is_at_stake = error.is_other_protocol() && !people.is_empty();
+            is_at_stake.then(|| format!("the access of {people} may not have ended: {error}"))
+        });
         lacking.extend(reason.map(|reason| (record.clone(), OneLine(&reason).to_string())));
     }
     Ok(lacking)
@@ -143,7 +147,7 @@ pub async fn send(
     .await;
     let mut problems = Vec::new();
     for (record, result) in results {
-        let reasons = result.map_or_else(|error| vec![endings::explain(&error)], |found| found.problems);
+        let reasons = result.map_or_else(|error| vec![error.to_string()], |found| found.problems);
         problems.extend(reasons.iter().map(|reason| (record.name.clone(), OneLine(reason).to_string())));
     }
     Ok(problems)

@@ -11,7 +11,7 @@ use muster_app::exit::ExitStatus;
 use muster_app::outcome::RunEnd;
 use muster_app::question::Question;
 use muster_app::report::Report;
-use muster_engine::{Drain, Engine, Extent};
+use muster_engine::{Drain, Engine, Extent, NodeOperation};
 use muster_plan::{Plan, Policy};
 use muster_store::ClusterRecord;
 use muster_types::NodeName;
@@ -23,6 +23,7 @@ use crate::open::{EngineOptions, Opened};
 use crate::run::plan_file::PlanFile;
 use crate::run::planning::Orders;
 use crate::run::scale::{RemovalOrder, Wanted};
+use crate::run::upgrade::{self, UpgradeRequest};
 use crate::run::{self, Approved, Consent, FileGoal, Goal, Progress, Proposal, Refusal};
 use crate::select::choose_with_hosts;
 use crate::state::versions::Undone;
@@ -83,12 +84,14 @@ impl ApplyRequest {
 }
 
 /// Reports the plan, the events and the outcome of the run. Returns `None` if the user declines.
+///
+/// A plan that upgrades agents is carried out only that far, and then made again: the new agents can say more about their nodes.
 pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let opened = &cluster.opened;
     let options = request.options;
     let mut policy = Policy { allow_destroy: options.named_losses(cluster).await?, ..request.policy };
     policy.backups.skips_backup = options.skips_backup;
-    let consent = Consent {
+    let mut consent = Consent {
         yes: context.yes,
         answered: Vec::new(),
         removed_nodes: match &request.victims {
@@ -105,23 +108,54 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
         run::services::wait_for_other_changes(opened, context).await?;
     }
 
-    let interrupt = context.reporter.resumable(&request.again)?;
+    let batch = policy.batch;
     let engine_options = EngineOptions { parallel: options.parallel, policy, drain: options.drain };
     let mut ready = opened.engine(request.command, engine_options)?;
-    lease::take(&ready.engine, &opened.name, context).await?;
+    let mut before_upgrade: Option<Plan> = None;
+    let (approved, interrupt) = loop {
+        let interrupt = context.reporter.resumable(&request.again)?;
+        lease::take(&ready.engine, &opened.name, context).await?;
+        let goal = FileGoal {
+            cluster,
+            extent: request.extent,
+            scale: request.scale.clone(),
+            victims: request.victims.clone(),
+            expires: options.expires,
+            is_saved_file: request.is_saved_file,
+        };
+        let proposal = run::plan(&ready.engine, Goal::Apply(goal), context).await?;
+        if let Some((approved, plan)) = before_upgrade.as_ref().zip(proposal.plan()) {
+            upgrade::carry_over(&mut consent, approved, plan, ready.engine.policy())?;
+        }
+        let Some(approved) = Box::pin(review(&ready.engine, proposal, &mut consent)).await? else {
+            context.reporter.notice(if before_upgrade.is_some() {
+                "Nothing else was changed."
+            } else {
+                "Nothing was changed."
+            });
+            return Ok(None);
+        };
+        // `execute` refuses further upgrades, so that agents which keep returning cannot hold the run for ever.
+        let Some(first) = approved.upgrades().filter(|_| before_upgrade.is_none()) else { break (approved, interrupt) };
 
-    let goal = FileGoal {
-        cluster,
-        extent: request.extent,
-        scale: request.scale,
-        victims: request.victims,
-        expires: options.expires,
-        is_saved_file: request.is_saved_file,
-    };
-    let proposal = run::plan(&ready.engine, Goal::Apply(goal), context).await?;
-    let Some(approved) = Box::pin(review(&ready.engine, proposal, consent)).await? else {
-        context.reporter.notice("Nothing was changed.");
-        return Ok(None);
+        let losing = first.losing_access(&ready.engine, context).await?;
+        let upgrades = UpgradeRequest {
+            upgrades: first.upgrades.clone(),
+            again: request.again.clone(),
+            drain: options.drain,
+            batch,
+        };
+        before_upgrade = Some(first.prepared.plan().clone());
+        drop((approved, interrupt));
+        ready.engine.release().await?;
+        let mut end = Box::pin(upgrade::before_run(&upgrades, cluster, context)).await?;
+        if end.status() != ExitStatus::DONE {
+            context.reporter.report(Report::RunEnded { end: &end, operation: Some(NodeOperation::Upgrade) });
+            let failure = upgrade::stopped_run(&losing);
+            context.reporter.report(Report::Failed(&failure));
+            end.failure = Some(failure);
+            return Ok(Some(end));
+        }
     };
     let finished = run::execute(&mut ready, approved, Progress::Reported, interrupt.token.clone()).await?;
 
@@ -144,7 +178,7 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
 async fn review<'a>(
     engine: &Engine,
     mut proposal: Proposal<'a>,
-    mut consent: Consent,
+    consent: &mut Consent,
 ) -> Result<Option<Approved<'a>>, Failure> {
     let context = proposal.context;
     let findings = proposal.facts().findings;
@@ -158,7 +192,7 @@ async fn review<'a>(
     Undone::warn(findings.undone, context);
 
     loop {
-        let refused = match run::approve(proposal, &consent) {
+        let refused = match run::approve(proposal, consent) {
             Ok(approved) => return Ok(Some(approved)),
             Err(refused) => *refused,
         };

@@ -2,8 +2,9 @@
 
 use muster_app::error::Failure;
 
+use crate::run::FilePlan;
 use crate::run::guards::{self, Consent, Refusal};
-use crate::run::planning::Proposal;
+use crate::run::planning::{Orders, Proposal};
 
 /// A proposal that all guards have admitted.
 pub struct Approved<'a>(Proposal<'a>);
@@ -25,6 +26,12 @@ pub fn approve<'a>(proposal: Proposal<'a>, consent: &Consent) -> Result<Approved
 impl<'a> Approved<'a> {
     pub fn proposal(&self) -> &Proposal<'a> {
         &self.0
+    }
+
+    /// Its plan, if that begins with upgrades of agents.
+    pub(super) fn upgrades(&self) -> Option<&FilePlan<'a>> {
+        let Orders::Apply(plan) = &self.0.orders else { return None };
+        (!plan.upgrades.is_empty()).then_some(plan)
     }
 
     pub(super) fn into_proposal(self) -> Proposal<'a> {

@@ -17,6 +17,7 @@ mod planning;
 mod runner;
 pub mod scale;
 pub mod services;
+pub mod upgrade;
 
 pub use approval::{Approved, Refused, approve};
 pub use direct::{DirectGoal, DirectProposal, Permit};

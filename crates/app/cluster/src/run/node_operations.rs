@@ -87,7 +87,11 @@ async fn with_own_host_last(
     Ok(end)
 }
 
-async fn carry_out(request: OperationRequest, cluster: &ClusterFile, context: &Context) -> Result<RunEnd, Failure> {
+pub(super) async fn carry_out(
+    request: OperationRequest,
+    cluster: &ClusterFile,
+    context: &Context,
+) -> Result<RunEnd, Failure> {
     let OperationRequest { kind, nodes, again, drain, batch } = request;
     let opened = &cluster.opened;
     let reporter = &*context.reporter;

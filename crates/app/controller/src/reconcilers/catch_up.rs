@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use muster_api::{ConfigPhase, OwnerLogin};
+use muster_api::{ConfigPhase, OwnerLogin, StatusReply};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file::saved_files;
@@ -78,7 +78,8 @@ impl Pass<'_> {
         let mut to_revoke = Vec::new();
         let mut to_configure = Vec::new();
         for (record, status) in due.iter().zip(statuses) {
-            let Some(status) = status else { continue };
+            // The reconciler `upgrade` comes first.
+            let Some(status) = status.filter(StatusReply::speaks_protocol) else { continue };
             if status.config.as_ref().is_none_or(|config| config.phase != ConfigPhase::Applying) {
                 to_revoke.extend(self.backlog[&record.name].needs_revocation(&status).then_some(record));
                 to_configure.extend(self.may_configure(record).then_some(record));

@@ -18,6 +18,7 @@ mod scaling;
 mod slurm;
 mod slurm_decisions;
 mod switchover;
+mod upgrade;
 
 #[cfg(test)]
 mod tests;
@@ -112,6 +113,7 @@ pub(super) fn add(
         Arc::new(certificates::Certificates),
         Arc::new(boot_service::BootService),
         Arc::new(fencing::Fencing),
+        Arc::new(upgrade::Upgrade),
         Arc::new(catch_up::CatchUp),
         Arc::new(scaling::Scaling::new(queue.clone())),
         Arc::new(slurm::Slurm),

@@ -104,9 +104,7 @@ impl KeyFindings<'_> {
             let FoundKey { account, fingerprint, comment, .. } = key;
             let item = |detail: &str| AccessItem::new("key", fingerprint, detail.trim()).of(&cluster.opened.name);
             let is_own_account = person.account.as_ref() == Some(account);
-            // Older agents remove a key from all accounts, or from none.
-            let leaves_account =
-                is_own_account && person.keys_of_account.contains(&key.key) && cluster.listed.contains_key(node);
+            let leaves_account = is_own_account && person.keys_of_account.contains(&key.key);
 
             if person.keys.contains(&key.key) {
                 item(&format!("{comment} logs in as {account}")).add_to(&mut report.items, node);

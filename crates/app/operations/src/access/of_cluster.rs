@@ -26,7 +26,6 @@ pub(super) struct ClusterAccess {
     /// Those that answer.
     records: Vec<NodeRecord>,
     found: BTreeMap<NodeName, FoundAccess>,
-    /// Lacks the nodes whose agents are older than version 0.5.
     pub(super) listed: BTreeMap<NodeName, NodeKeys>,
     /// Those before this command.
     pub(super) endings: Endings,
@@ -60,9 +59,8 @@ impl ClusterAccess {
         {
             match answer {
                 Ok(listed) => drop(self.listed.insert(record.name.clone(), listed)),
-                Err(error) if error.is_refused("not_found") => {}
                 Err(error) => {
-                    self.silent.push((record.name.clone(), endings::explain(&error)));
+                    self.silent.push((record.name.clone(), error.to_string()));
                     continue;
                 }
             }
@@ -81,19 +79,15 @@ impl ClusterAccess {
         {
             match answer {
                 Ok(found) => drop(self.found.insert(record.name.clone(), found)),
-                Err(error) => self.silent.push((record.name.clone(), endings::explain(&error))),
+                Err(error) => self.silent.push((record.name.clone(), error.to_string())),
             }
         }
         self.records.retain(|record| self.found.contains_key(&record.name));
         Ok(())
     }
 
-    /// Older agents tell only those that concern the person for whom they were asked.
     pub(super) fn keys(&self) -> impl Iterator<Item = (&NodeName, &FoundKey)> {
-        let listed = self.listed.iter().map(|(node, listed)| (node, &listed.keys));
-        let found = self.found.iter().filter(|(node, _)| !self.listed.contains_key(*node));
-        let found = found.flat_map(|(node, found)| [(node, &found.keys), (node, &found.keys_of_others)]);
-        listed.chain(found).flat_map(|(node, keys)| keys.iter().map(move |key| (node, key)))
+        self.listed.iter().flat_map(|(node, listed)| listed.keys.iter().map(move |key| (node, key)))
     }
 
     /// The other people whom comments in the person's account name.
@@ -116,15 +110,11 @@ impl ClusterAccess {
                 AccessItem::new("key", name, detail).of(&self.opened.name).add_to(&mut report.remaining, node);
             };
             let listed = self.listed.get(node);
-            let of_older = self.found.get(node).map(|found| &found.key_commands);
-            for program in listed.map(|listed| &listed.key_commands).or(of_older).into_iter().flatten() {
+            for program in listed.iter().flat_map(|listed| &listed.key_commands) {
                 add(program, "sshd also takes keys from this program; remove them at its source");
             }
             for gap in listed.iter().flat_map(|listed| &listed.gaps) {
                 add("not searched", gap);
-            }
-            if listed.is_none() {
-                add("not searched", "the agent is too old to list all keys; run `muster upgrade`");
             }
         }
     }

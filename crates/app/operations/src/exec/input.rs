@@ -119,7 +119,7 @@ impl Input {
         pending().await
     }
 
-    /// Records how much a node has read. Agents of older versions do not report it, and are assumed to have read everything.
+    /// Records how much a node has read. A command on a terminal does not report it, and counts as having read everything.
     pub(super) fn was_read(&self, bytes: Option<u64>) {
         if let Self::File(shared) = self {
             shared.read.fetch_max(bytes.unwrap_or(u64::MAX), Ordering::Relaxed);

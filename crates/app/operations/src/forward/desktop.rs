@@ -47,7 +47,7 @@ impl DesktopRequest<'_> {
         check.extend(options.iter().map(String::as_str));
         let found = program.output(&check).await?;
         let [cluster, node, display] = found.split_whitespace().collect::<Vec<_>>()[..] else {
-            return Err(Failure::new("the node has not named its display", "run `muster upgrade`", ExitStatus::FAILED));
+            return Err(Failure::new("the node has not named its display", "run `muster up`", ExitStatus::FAILED));
         };
 
         let number = display.trim_start_matches(':');

@@ -144,7 +144,7 @@ impl Forwarder {
         let (message, hint) = match (exit.code, lines.next()) {
             (0, _) => return Ok(()),
             (code, _) if code == i32::from(ExitStatus::USAGE.0) => {
-                ("its agent is too old for this", "run `muster upgrade`")
+                ("its agent is of another release", "run `muster up`")
             }
             (_, message) => (message.unwrap_or("the connection has ended"), lines.next().unwrap_or_default()),
         };

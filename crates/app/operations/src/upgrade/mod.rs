@@ -7,20 +7,23 @@ pub mod roll_back;
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use muster_api::StatusDocument;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::file::ClusterFile;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::run::node_operations::{OperationRequest, operate};
-use muster_engine::{Drain, NodeOperation};
+use muster_cluster::run::upgrade::{UpgradeRequest, carry_out};
+use muster_engine::{AgentUpgrade, Drain, NodeOperation};
 use muster_plan::Batch;
+use muster_types::upgrade::is_older;
 use muster_types::{NodeName, Phase, fold_names};
 
 use self::preview::ClusterUpgrade;
 
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub use muster_types::upgrade::RELEASE as VERSION;
 
 pub async fn upgrade(
     cluster: &ClusterFile,
@@ -55,20 +58,28 @@ pub async fn upgrade(
         recommend_up();
         return Ok(at_best);
     }
-    let again = format!("muster upgrade {}", opened.name);
-    let request = OperationRequest { kind: NodeOperation::Upgrade, nodes, again, drain, batch: Some(batch) };
-    let done = operate(request, cluster, context).await?.status();
-    let left = behind(&status(opened).await?);
-    if done == ExitStatus::DONE && left.is_empty() {
-        recommend_up();
+    let request = UpgradeRequest {
+        upgrades: upgrades(opened, &nodes).await?,
+        again: format!("muster upgrade {}", opened.name),
+        drain,
+        batch: Some(batch),
+    };
+    let end = Box::pin(carry_out(&request, cluster, context)).await?;
+    context.reporter.report(Report::RunEnded { end: &end, operation: Some(NodeOperation::Upgrade) });
+    if end.status() != ExitStatus::DONE {
+        return Ok(end.status());
     }
-    if done != ExitStatus::DONE || left.is_empty() {
-        return Ok(if done == ExitStatus::DONE { at_best } else { done });
-    }
-    let names: Vec<String> = left.iter().map(ToString::to_string).collect();
-    let message = format!("agents still older than {VERSION} after a restart: {}", names.join(", "));
-    let hint = "their machines start with another program than this one: put this one at that path, and upgrade again";
-    Err(Failure::new(message, hint, ExitStatus::FAILED))
+    recommend_up();
+    Ok(at_best)
+}
+
+async fn upgrades(opened: &Opened, nodes: &BTreeSet<NodeName>) -> Result<Vec<AgentUpgrade>, Failure> {
+    let engine = opened.engine("upgrade", EngineOptions::default())?.engine;
+    let mut records = opened.nodes().await?;
+    records.retain(|record| nodes.contains(&record.name));
+    let statuses = join_all(records.iter().map(|record| engine.agent_status(record))).await;
+    let upgrade = |(record, status): (_, Option<_>)| AgentUpgrade::of(record, &status?, &opened.providers);
+    Ok(records.iter().zip(statuses).filter_map(upgrade).collect())
 }
 
 async fn status(opened: &Opened) -> Result<StatusDocument, Failure> {
@@ -76,13 +87,7 @@ async fn status(opened: &Opened) -> Result<StatusDocument, Failure> {
 }
 
 /// Nodes whose agent is older than this program.
-pub fn behind(status: &StatusDocument) -> BTreeSet<NodeName> {
-    let is_behind = |agent: &Option<String>| agent.as_deref().is_some_and(|agent| numbers(agent) < numbers(VERSION));
+fn behind(status: &StatusDocument) -> BTreeSet<NodeName> {
+    let is_behind = |agent: &Option<String>| agent.as_deref().is_some_and(is_older);
     status.nodes.iter().filter(|node| is_behind(&node.agent)).map(|node| node.name.clone()).collect()
-}
-
-/// The numbers to compare versions by.
-fn numbers(version: &str) -> Vec<u64> {
-    let release = version.split(['-', '+']).next().unwrap_or_default();
-    release.split('.').map(|part| part.parse().unwrap_or_default()).collect()
 }

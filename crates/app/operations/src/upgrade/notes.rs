@@ -8,10 +8,9 @@ use muster_cluster::controller_dir::ControllerDir;
 use muster_cluster::controller_dir::installation::Installation;
 use muster_engine::compile::Compiled;
 use muster_store::{ClusterRecord, NodeRecord};
+use muster_types::upgrade::compare;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use super::numbers;
 
 const PAGE: &str = include_str!("../../../../../docs/reference/upgrade-notes.md");
 /// The state does not show who uses a command.
@@ -64,9 +63,9 @@ fn has_data(node: &NodeRecord) -> bool {
 pub(super) fn concerning(version: Option<&str>, subjects: Option<&BTreeSet<String>>) -> Vec<UpgradeNote> {
     let applies = |name: &&str| *name != NEVER_LISTED && subjects.is_none_or(|known| known.contains(*name));
     let mut notes = all();
-    notes.retain(|note| version.is_none_or(|version| numbers(version) < numbers(note.release)));
+    notes.retain(|note| version.is_none_or(|version| compare(version, note.release).is_lt()));
     notes.retain(|note| note.subjects.iter().any(applies));
-    notes.sort_by_key(|note| numbers(note.release));
+    notes.sort_by(|one, other| compare(one.release, other.release));
     notes
 }
 

@@ -1,5 +1,6 @@
 //! Says what an upgrade would do to the state and to each cluster, and changes nothing.
 
+use std::cmp::min_by;
 use std::path::PathBuf;
 
 use muster_api::StatusDocument;
@@ -10,12 +11,13 @@ use muster_cluster::file::saved_files;
 use muster_cluster::migrations::preview::ConvertedCopy;
 use muster_cluster::state::versions::History;
 use muster_store::ClusterRecord;
+use muster_types::upgrade::{compare, is_older};
 use muster_types::{ClusterName, NodeName, fold};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::notes::{self, UpgradeNote};
-use super::{VERSION, behind, numbers, status};
+use super::{VERSION, behind, status};
 
 /// What `muster upgrade` would do.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -85,17 +87,19 @@ impl ClusterUpgrade {
         let subjects = file.as_ref().ok().map(|file| notes::subjects(record, &nodes, file, context)).transpose()?;
 
         let listed = status.as_ref().map_or(&[][..], |status| &status.nodes);
-        let oldest_agent = listed.iter().filter_map(|node| node.agent.clone()).min_by_key(|agent| numbers(agent));
+        let oldest_agent = listed.iter().filter_map(|node| node.agent.clone()).min_by(|one, other| compare(one, other));
         let mut problems = Vec::from_iter(status.as_ref().err().cloned());
         problems.extend(file.err().map(|failure| format!("its file cannot be read: {}", failure.message())));
         let history = History::read(record, context)?;
         // A cluster without nodes has nothing to upgrade.
         let program = if nodes.is_empty() { Some(VERSION) } else { history.index.program() };
-        let version = [program, oldest_agent.as_deref().or(program)].into_iter().min_by_key(|it| it.map(numbers));
+        let version = program.map(|program| {
+            min_by(program, oldest_agent.as_deref().unwrap_or(program), |one, other| compare(one, other))
+        });
         Ok(Self {
             name: record.name.clone(),
-            notes: notes::concerning(version.flatten(), subjects.as_ref()),
-            needs_up: program.is_none_or(|program| numbers(program) < numbers(VERSION)),
+            notes: notes::concerning(version, subjects.as_ref()),
+            needs_up: program.is_none_or(is_older),
             behind: status.iter().flat_map(|status| behind(status)).collect(),
             silent: listed.iter().filter(|node| node.agent.is_none()).map(|node| node.name.clone()).collect(),
             oldest_agent,
@@ -128,9 +132,7 @@ impl UpgradePreview {
         let mut lines: Vec<String> = conversion.collect();
         for cluster in &self.clusters {
             lines.extend(cluster.lines());
-            if !cluster.behind.is_empty() {
-                lines.push(format!("  Run `muster upgrade {}`, and then `muster up` with its file.", cluster.name));
-            } else if cluster.needs_up {
+            if !cluster.behind.is_empty() || cluster.needs_up {
                 lines.push("  Run `muster up` with its file.".to_owned());
             }
         }

@@ -92,17 +92,6 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
         let hint = if hubs.is_empty() { "run `muster up`".to_owned() } else { format!("the hubs are {hubs}") };
         return Err(Failure::usage("there is no such hub", hint));
     };
-    if expires_at.is_some() {
-        let link = open.links.node(hub, open.network.members[hub].address.into());
-        // Both have come with the same version.
-        if link.ask(&TRUSTED, &()).await.is_err_and(|error| error.is_refused("not_found")) {
-            return Err(Failure::new(
-                format!("the agent of {hub} is too old for profiles that expire"),
-                "run `muster upgrade`",
-                ExitStatus::FAILED,
-            ));
-        }
-    }
     let private = PrivateKey::generate();
     let (private, key) = key.map_or_else(|| (Some(private.clone()), private.public()), |key| (None, key));
     let address = open.update(&permit, |network| {

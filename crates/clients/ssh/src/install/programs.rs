@@ -7,6 +7,7 @@ use std::sync::Arc;
 use muster_provider::{ProviderError, program_for, require_static};
 use tokio::sync::Mutex;
 
+use super::PROGRAM;
 use super::distribution::Distribution;
 use crate::{Payload, Problem, Session, SshError};
 
@@ -33,9 +34,14 @@ impl Programs {
         Ok(Arc::clone(&self.distribution(machine).await?.payload))
     }
 
-    /// Copies the matching program to a host. Needs root's rights. Returns false if the host already had it.
+    /// Copies the matching program to a host. Needs root's rights. Returns false if the host already had it, or has a
+    /// newer release, which is never replaced.
     pub async fn deliver(&self, session: &Session) -> Result<bool, SshError> {
-        let machine = session.run("uname -sm").await?.text()?;
+        let found = session.run(&format!("uname -sm && {{ {PROGRAM} --version 2>/dev/null || :; }}")).await?.text()?;
+        let (machine, installed) = found.split_once('\n').unwrap_or((&found, ""));
+        if installed.split_whitespace().nth(1).is_some_and(muster_types::upgrade::is_newer) {
+            return Ok(false);
+        }
         let missing = |reason| SshError::new(session.target(), Problem::Architecture, reason);
         Box::pin(self.distribution(machine.trim()).await.map_err(missing)?.deliver(session)).await
     }

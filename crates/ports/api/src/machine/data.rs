@@ -12,7 +12,7 @@ use crate::route::AgentRoute;
 pub const DATA_PART: &str = "data";
 
 /// Mounts the recorded disks that are attached, and starts the units that have waited for them.
-pub const RESUME_DATA: AgentRoute<(), DataReport> = AgentRoute::post("its data", "/v1/data/resume");
+pub const RESUME_DATA: AgentRoute<(), DataReport> = AgentRoute::post("its data", "/data/resume");
 
 /// An entry of `data` that is not disposable, rendered for one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::AgentRoute;
 
-/// Agents of earlier versions do not have this route.
-pub const LOAD: AgentRoute<(), LoadReply> = AgentRoute::get("its load", "/v1/load");
+pub const LOAD: AgentRoute<(), LoadReply> = AgentRoute::get("its load", "/load");
 /// The same, by which the node learns that a controller runs its cluster.
-pub const LOAD_FOR_CONTROLLER: AgentRoute<(), LoadReply> = AgentRoute::get("its load", "/v1/load?controller");
+pub const LOAD_FOR_CONTROLLER: AgentRoute<(), LoadReply> = AgentRoute::get("its load", "/load?controller");
 
 /// Times and traffic are totals, which start again when the node boots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +22,7 @@ pub struct LoadReply {
     /// Of the root file system.
     pub disk_used_bytes: u64,
     pub disk_free_bytes: u64,
-    /// The time since a controller has last asked. Agents before version 0.4 do not know it.
+    /// The time since a controller has last asked.
     #[serde(default)]
     pub controller_age_ms: Option<u64>,
 }

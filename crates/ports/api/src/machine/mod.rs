@@ -7,7 +7,7 @@ pub(crate) mod mounts;
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The key in `StatusReply::parts` of a [`MachineHealth`]. Agents of earlier versions do not have it.
+/// The key in `StatusReply::parts` of a [`MachineHealth`].
 pub const MACHINE_PART: &str = "machine";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The key in `StatusReply::parts` of a list of [`VolumeMount`]. Agents of earlier versions do not have it.
+/// The key in `StatusReply::parts` of a list of [`VolumeMount`].
 pub const MOUNTS_PART: &str = "mounts";
 
 /// A logical volume that is mounted, or that Muster has entered in fstab.

@@ -66,6 +66,8 @@ pub fn node(index: u32) -> NodeRecord {
         facts: None,
         drained: None,
         is_drain_complete: false,
+        agent_release: None,
+        is_upgrading: false,
         failed_in_update: None,
         updating_since: None,
         trial: None,

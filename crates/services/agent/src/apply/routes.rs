@@ -49,7 +49,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
     parts.status(ConfigStatus { applier: applier.clone(), node: Arc::clone(&parts.node), comparing: Arc::default() });
     parts
         .routes(When::Enrolled, applier.clone())
-        .post("/v1/config", configure)
+        .post("/config", configure)
         .post(BEGIN_RUN.path, begin_run)
         .post(PREVIEW.path, preview)
         .get(FAILING_TESTS.path, failing_tests)
@@ -65,7 +65,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(END_ACCESS.path, end_access)
         .post(TRIAL.path, order_trial)
         .get(TOUCHED_UNITS.path, touched_units)
-        .get("/v1/logs", logs);
+        .get("/logs", logs);
     super::steps::data::routes::add(parts, &applier);
     Ok(applier)
 }

@@ -30,7 +30,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
     let last = Arc::new(LastHealth::new(parts.node.memory_kills.clone()));
     let checks = Checks { applier: applier.clone(), last };
     parts.status(checks.clone());
-    parts.routes(When::Enrolled, checks).post("/v1/checks", run);
+    parts.routes(When::Enrolled, checks).post("/checks", run);
 }
 
 #[async_trait]

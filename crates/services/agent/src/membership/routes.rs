@@ -35,18 +35,18 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
     parts.status(membership.clone());
     parts
         .routes(When::Enrolled, membership)
-        .post("/v1/join", join)
-        .get("/v1/members", members)
+        .post("/join", join)
+        .get("/members", members)
         .post(FORGET_NODES.path, forget)
-        .get("/v1/info", info)
-        .post("/v1/tags", tags)
-        .post("/v1/keys", keys)
+        .get("/info", info)
+        .post("/tags", tags)
+        .post("/keys", keys)
         .post(GOSSIP_KEY.path, set_key)
-        .post("/v1/events", event)
-        .post("/v1/queries", query)
-        .post("/v1/reachability", reachability)
-        .get("/v1/monitor", monitor)
-        .get("/v1/metrics", metrics);
+        .post("/events", event)
+        .post("/queries", query)
+        .post("/reachability", reachability)
+        .get("/monitor", monitor)
+        .get("/metrics", metrics);
 }
 
 #[async_trait]

@@ -18,6 +18,10 @@ use crate::serve::Caller;
 pub(super) async fn operators(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
     match admitted(request.extensions().get::<Caller>(), &node.cluster, Timestamp::now()) {
         Ok(operator) => {
+            if let Err(error) = node.upgrade.confirm() {
+                let message = format!("the agent cannot complete its upgrade: {error}");
+                return Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "upgrade_failed", message).into_response();
+            }
             if request.method() != Method::GET {
                 tracing::info!(operator, method = %request.method(), path = request.uri().path(), "order");
             }

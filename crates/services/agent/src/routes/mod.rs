@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::{Extension, Router, middleware};
+use muster_api::ApiError;
+use muster_api::upgrade::path_of;
 
 use crate::node::Node;
 use crate::parts::{Route, When};
@@ -23,10 +25,10 @@ pub(crate) fn router(routes: Vec<Route>, node: &Arc<Node>, status: &Arc<Status>)
             When::Always => handler,
             When::Enrolled => handler.layer(middleware::from_fn_with_state(Arc::clone(node), auth::enrolled)),
         };
-        router = router.route(path, handler);
+        router = router.route(&path_of(path), handler);
     }
     router
-        .fallback(not_found)
+        .fallback(other_protocol)
         .method_not_allowed_fallback(wrong_method)
         .layer(Extension(Arc::clone(status)))
         .layer(Extension(Arc::clone(node)))
@@ -34,9 +36,9 @@ pub(crate) fn router(routes: Vec<Route>, node: &Arc<Node>, status: &Arc<Status>)
         .layer(middleware::from_fn_with_state(Arc::clone(node), auth::operators))
 }
 
-async fn not_found() -> Refusal {
-    Refusal::new(StatusCode::NOT_FOUND, "not_found", "the agent does not know this route")
-        .hint("use the same version of muster as the node's agent")
+/// Routes have the number of their protocol in their paths.
+async fn other_protocol() -> Refusal {
+    Refusal::of(StatusCode::NOT_FOUND, ApiError::other_protocol())
 }
 
 async fn wrong_method() -> Refusal {

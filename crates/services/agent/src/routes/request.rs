@@ -9,7 +9,7 @@ use muster_types::Generation;
 
 use crate::reply::Refusal;
 
-/// The generation that the caller refers to; older programs do not send it.
+/// The generation that the caller refers to; a command without a lease may send none.
 pub(crate) fn generation(headers: &HeaderMap) -> Result<Option<Generation>, Refusal> {
     let Some(value) = headers.get(GENERATION_HEADER) else { return Ok(None) };
     let number = value.to_str().ok().and_then(|text| text.parse().ok());

@@ -1,5 +1,6 @@
 //! Tests which clients are admitted, on which routes, and with which limits.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
@@ -16,6 +17,7 @@ use super::raw::{Raw, tls};
 use super::{PATIENCE, Running, World, cluster};
 use crate::AgentLimits;
 use crate::parts::When;
+use muster_api::upgrade::{is_bootstrap, path_of};
 
 /// Whether the server answers one request on a connection with this identity.
 async fn is_answered(running: &Running, identity: Option<&Identity>) -> bool {
@@ -50,16 +52,18 @@ async fn an_operator_finds_every_route_and_learns_of_others() {
     let (running, _client) = world.enrolled().await;
     let mut raw = Raw::connect(running.address, Some(&world.operator())).await;
     for route in &running.routes {
-        let (status, body) = raw.ask_bytes(&route.method, route.path, Bytes::new()).await.unwrap();
+        let (status, body) = raw.ask_bytes(&route.method, &path_of(route.path), Bytes::new()).await.unwrap();
         let found = ![StatusCode::FORBIDDEN, StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&status);
         assert!(found, "{} {}: {status} {body}", route.method, route.path);
         if !status.is_success() {
             assert!(body["code"].is_string() && body["message"].is_string(), "{} {body}", route.path);
         }
     }
-    for (method, path, code) in
-        [(Method::GET, "/v1/none", "not_found"), (Method::DELETE, "/v1/status", "method_not_allowed")]
-    {
+    for (method, path, code) in [
+        (Method::GET, "/v1/logs", "other_protocol"),
+        (Method::GET, "/v3/logs", "other_protocol"),
+        (Method::DELETE, "/v1/status", "method_not_allowed"),
+    ] {
         let (status, body) = raw.ask_bytes(&method, path, Bytes::new()).await.unwrap();
         assert!(status.is_client_error());
         assert_eq!(body["code"], code);
@@ -197,4 +201,14 @@ async fn tls_1_2_is_not_spoken() {
     let error = connector.connect(ServerName::try_from("any").unwrap(), tcp).await.unwrap_err();
     assert!(error.to_string().contains("ProtocolVersion"), "{error}");
     running.stop().await;
+}
+
+/// Owners of all later releases rely on these routes, so add none lightly.
+#[tokio::test]
+async fn only_the_bootstrap_is_served_without_the_number_of_the_protocol() {
+    let world = World::new();
+    let (running, _client) = world.enrolled().await;
+    let frozen = running.routes.iter().map(|route| route.path).filter(|path| is_bootstrap(path));
+    let frozen: BTreeSet<&str> = frozen.filter_map(|path| path.split('/').nth(2)).collect();
+    assert_eq!(Vec::from_iter(frozen), ["boot", "enrol", "exec", "renew", "services", "status", "ticket", "vpn"]);
 }

@@ -16,7 +16,7 @@ use crate::reply::Payload;
 
 const NAME: &str = "example";
 /// Shared by the agent and its clients.
-const ADD: AgentRoute<u64, u64> = AgentRoute::post("the sum", "/v1/example");
+const ADD: AgentRoute<u64, u64> = AgentRoute::post("the sum", "/example");
 
 struct Number {
     number: u64,

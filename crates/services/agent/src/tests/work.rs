@@ -206,7 +206,7 @@ async fn a_silent_agent_is_given_up_and_a_working_one_is_never_silent() {
     let mut stream = client.apply(&good).await.unwrap();
     until_started(&mut stream).await;
     let mut raw = Raw::connect(running.address, Some(&world.operator())).await;
-    let mut body = raw.stream(&Method::POST, "/v1/config", &good).await;
+    let mut body = raw.stream(&Method::POST, &muster_api::upgrade::path_of("/config"), &good).await;
     let mut beats = 0;
     while beats < 3 {
         let data = timeout(PATIENCE, body.frame()).await.unwrap().unwrap().unwrap().into_data().unwrap();
@@ -250,7 +250,7 @@ async fn bodies_have_limits_and_errors_tell_no_content() {
     assert_eq!((status, body["code"].as_str()), (StatusCode::BAD_REQUEST, Some("bad_request")));
     assert!(!body.to_string().contains("secret"), "{body}");
     for query in ["lines=many", "follow=perhaps"] {
-        let (status, body) = raw.get(&format!("/v1/logs?{query}")).await;
+        let (status, body) = raw.get(&muster_api::upgrade::path_of(&format!("/logs?{query}"))).await;
         assert_eq!((status, body["code"].as_str()), (StatusCode::BAD_REQUEST, Some("bad_request")), "{body}");
     }
     running.stop().await;

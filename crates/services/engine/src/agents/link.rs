@@ -47,6 +47,11 @@ impl LinkError {
         }
     }
 
+    /// Whether the agent has to be upgraded for this request, or is newer than this program.
+    pub fn is_other_protocol(&self) -> bool {
+        self.is_refused(muster_api::upgrade::OTHER_PROTOCOL)
+    }
+
     /// Whether the agent refused with this code.
     pub fn is_refused(&self, expected: &str) -> bool {
         matches!(self, Self::Refused { code, .. } if code == expected)

@@ -159,11 +159,8 @@ impl AgentLink for TransportLink {
         let keys = self.authority.gossip_keys().map_err(|error| LinkError::Untrusted { reason: chain(&error) })?;
         let Invitation { generation, place, contacts } = invitation.clone();
         let contacts = contacts.into_iter().map(|address| SocketAddr::new(address, place.port)).collect();
-        match self.client.join(&JoinRequest { generation, keys, place, contacts }).await.map_err(LinkError::from) {
-            // An agent of an earlier version does not know this request; its identity is unchanged.
-            Err(error) if error.is_refused("not_found") => self.status().await,
-            result => result.map(|status| self.redactor.clean_status(status)),
-        }
+        let status = self.client.join(&JoinRequest { generation, keys, place, contacts }).await?;
+        Ok(self.redactor.clean_status(status))
     }
 
     async fn renew(&self) -> Result<(), LinkError> {

@@ -29,16 +29,8 @@ const RENEWED_BY_COMMANDS: SignedDuration = SignedDuration::from_hours(365 * 24)
 pub enum CertificateError {
     #[error(transparent)]
     Ca(#[from] CaError),
-    #[error("its agent is too old for certificates; update it with `muster upgrade`")]
-    OldAgent,
     #[error(transparent)]
-    Link(LinkError),
-}
-
-impl From<LinkError> for CertificateError {
-    fn from(error: LinkError) -> Self {
-        if error.is_refused("not_found") { Self::OldAgent } else { Self::Link(error) }
-    }
+    Link(#[from] LinkError),
 }
 
 /// One certificate of a node, as it was observed.

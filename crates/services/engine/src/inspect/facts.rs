@@ -72,7 +72,10 @@ async fn ask_each(config: &EngineConfig, agents: &Agents, examines: bool) -> Rep
             let reason = format!("no answer within {} s", limit.as_secs_f32());
             Err(LinkError::Unreachable { reason })
         });
-        if examines && let Ok(status) = &mut status {
+        if examines
+            && let Ok(status) = &mut status
+            && status.speaks_protocol()
+        {
             add_failing_tests(link, status, limit).await;
         }
         (node, status)

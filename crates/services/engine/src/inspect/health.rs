@@ -67,7 +67,7 @@ impl Engine {
         let available = observe_available(&self.config, cluster).await?;
         let mut cluster_health = ClusterHealth::default();
         let (mut asked, mut help_max) = (Vec::new(), BTreeMap::new());
-        for record in available.observation.records.values().cloned() {
+        for record in available.observation.records.values().filter(|record| !record.is_upgrading).cloned() {
             // Nodes that were stopped, drained or removed on purpose are not missing.
             let is_wanted = !matches!(record.phase, Phase::Stopped | Phase::Draining | Phase::Removing);
             let at_work = record.phase == Phase::Ready || (also.contains(&record.name) && is_wanted);

@@ -152,7 +152,9 @@ pub(crate) fn should_pass(node: &NodeName, Reports { observation, replies }: Rep
         .get(node)
         .is_some_and(|record| matches!(record.phase, Phase::Ready | Phase::Failed) && record.drained.is_none());
     let Some(Ok(status)) = replies.get(node) else { return false };
-    is_at_work && status.config.as_ref().is_some_and(|config| config.phase == ConfigPhase::Done)
+    is_at_work
+        && status.speaks_protocol()
+        && status.config.as_ref().is_some_and(|config| config.phase == ConfigPhase::Done)
 }
 
 impl CheckInputs<'_> {

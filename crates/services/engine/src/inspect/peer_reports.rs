@@ -123,7 +123,8 @@ mod tests {
             ..View::default()
         };
         let reply = StatusReply {
-            version: String::new(),
+            version: muster_types::upgrade::RELEASE.to_owned(),
+            protocol: muster_api::upgrade::PROTOCOL,
             cluster: ClusterName::new("demo").unwrap(),
             node: node(name),
             boot_id: String::new(),

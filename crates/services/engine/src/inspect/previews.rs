@@ -98,7 +98,7 @@ impl Previews {
                 Some(vec![(error.to_string(), hint)])
             }
             Err(error) if error.is_refused("invalid_document") => {
-                Some(vec![(error.to_string(), "run `muster upgrade` first")])
+                Some(vec![(error.to_string(), "report this as a bug, with the cluster file")])
             }
             Err(_) => None,
         }
@@ -135,9 +135,7 @@ impl Previews {
         let mut by_cause: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
         for (node, answer) in self.0.iter().filter(|(node, _)| self.refusals(node).is_none()) {
             let cause = match answer {
-                Err(error) if error.is_refused("not_found") => {
-                    "agents before version 0.4 lack these checks, so run `muster upgrade`".to_owned()
-                }
+                Err(error) if error.is_other_protocol() => "`up` checks that after the upgrade".to_owned(),
                 Err(error) => error.to_string(),
                 Ok(_) => continue,
             };

@@ -160,7 +160,6 @@ async fn become_healthy(node: &mut NodeRun<'_>, link: &Arc<dyn AgentLink>, rende
     };
     node.run.emitter.warn(Some(node.name()), format!("{}; its reloads run again", failed.reason)).await;
     apply(node, link, rendered, Reloads::Always).await?;
-    // If nothing has changed, its agent is an earlier version that does not support this.
     if node.tally.changed == 0 { Err(Stop::Node(failed)) } else { checks::run_checks(node, link, rendered).await }
 }
 
@@ -259,13 +258,7 @@ pub(crate) async fn apply(
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
             Ok(Ok(())) => match progress.failed.take() {
-                None => {
-                    if reload && node.tally.changed == 0 && has_reloads(&rendered.document) {
-                        let message = "its agent is an earlier version that cannot rerun reloads; update it with `muster upgrade`";
-                        node.run.emitter.warn(Some(node.name()), message).await;
-                    }
-                    return Ok(());
-                }
+                None => return Ok(()),
                 Some(fault)
                     if let Some(step) = fault.step.clone()
                         && (step == PACKAGES || progress.lacks_source)
@@ -489,10 +482,6 @@ fn last_lines(mut log: Vec<String>) -> Vec<String> {
 
 fn refused(error: &LinkError) -> Fault {
     let hint = match error {
-        // This program has already parsed the document without errors.
-        LinkError::Refused { code, .. } if code == "invalid_document" => {
-            "its agent has a different version than this program: update it with `muster upgrade`".to_owned()
-        }
         LinkError::Refused { hint, .. } if !hint.is_empty() => hint.clone(),
         _ => "check the node with `muster status`, then run `muster up` again".to_owned(),
     };

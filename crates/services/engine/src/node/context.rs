@@ -379,6 +379,8 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         facts: None,
         drained: None,
         is_drain_complete: false,
+        agent_release: None,
+        is_upgrading: false,
         failed_in_update: None,
         updating_since: None,
         trial: None,

@@ -15,6 +15,7 @@ use crate::members::vpn::{self, INVITED};
 use crate::node::context::NodeRun;
 use crate::node::owner_tasks;
 use crate::run::fault::{Fault, Stop};
+use crate::upgrade;
 
 /// The next request to the agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +72,15 @@ async fn reach(node: &mut NodeRun<'_>, mut ask: Ask, goal: Goal) -> Result<(), S
         if invitation.is_some() && !matches!(asked, Ok(Ok(_))) {
             node.run.seeds.unanswered(node.name());
         }
+        let asked = match asked {
+            Ok(Ok(Some(status))) => Ok(Ok(Some(Box::pin(upgrade::node::require_protocol(node, status)).await?))),
+            // Only its status shows the release of an agent that has just been enrolled.
+            Ok(Err(error)) if ask == Ask::Join && error.is_other_protocol() => {
+                ask = Ask::Status;
+                continue;
+            }
+            other => other,
+        };
         let error = match asked {
             Ok(Ok(_)) if goal == Goal::Enrolled => return Ok(()),
             Ok(Ok(Some(status))) => match gossip_state(node, invitation.as_ref(), &status, node.address()?) {

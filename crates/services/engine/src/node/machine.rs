@@ -183,6 +183,7 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
 /// Starts the existing machine.
 pub(crate) async fn start(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let machine = machine_id(node)?;
+    crate::upgrade::node::refuse_downgrade(node)?;
     let provider = node.run.config.providers.of(&machine);
     let slot = node.run.machine_slots.take(&provider).await;
     node.run.state.coming(node.name());

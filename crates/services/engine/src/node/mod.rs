@@ -211,6 +211,9 @@ async fn wait_for_others(node: &mut NodeRun<'_>, needs: &[GroupName]) -> Result<
 
 /// The next attempt by the failure policy of its group; `None`: the node is left as it is, for inspection.
 pub(crate) async fn try_again(node: &mut NodeRun<'_>, fault: &Fault) -> Option<Verb> {
+    if node.record.is_upgrading {
+        return None;
+    }
     // The machine that the plan assigned to it may exist without being recorded yet.
     let has_machine = node.record.machine.is_some() || node.machine.is_some();
     let is_running = node.is_running();

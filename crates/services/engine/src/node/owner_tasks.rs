@@ -63,10 +63,7 @@ async fn accept_changes(node: &NodeRun<'_>) -> Result<(), Stop> {
         return Ok(());
     }
     let generation = node.run.hold.check()?;
-    // Agents before 0.5 lack the route, and repair no software.
-    if let Err(error) = node.link()?.ask(&muster_api::ACCEPT_CHANGES, &generation).await
-        && !error.is_refused("not_found")
-    {
+    if let Err(error) = node.link()?.ask(&muster_api::ACCEPT_CHANGES, &generation).await {
         let message = format!("what the scripts of its recipes have changed may count as drift: {error}");
         node.run.emitter.warn(Some(node.name()), message).await;
     }

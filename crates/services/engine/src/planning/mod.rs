@@ -130,7 +130,8 @@ fn desired_input(node: &DesiredNode, observation: &Observation) -> Desired {
         provider: node.provider.clone(),
         machine_hash: if is_it { recorded.to_owned() } else { node.machine_hash.clone() },
         resize,
-        replace_failed: node.on_failure == OnFailure::Replace,
+        replace_failed: node.on_failure == OnFailure::Replace
+            && !observation.records.get(&node.name).is_some_and(|record| record.is_upgrading),
         keep: node.keep,
     }
 }

@@ -26,24 +26,12 @@ pub fn add(pki: &Documents, endings: &Endings) -> Result<(), StoreError> {
 
 /// What a node lacks of these endings, if anything.
 pub async fn missing(link: &(dyn AgentLink + 'static), endings: &Endings) -> Result<Option<String>, LinkError> {
-    let found = match link.ask(&ENDED_ACCESS, &()).await {
-        Err(error) if error.is_refused("not_found") && endings.in_force().next().is_none() => return Ok(None),
-        found => found?,
-    };
+    let found = link.ask(&ENDED_ACCESS, &()).await?;
     let later = endings.later_than(&found.endings).map(|(name, ending)| {
         format!("the access of {name} {}", if ending.is_lifted { "is still barred" } else { "has not ended" })
     });
     let reasons: Vec<String> = later.chain(found.problems.clone()).collect();
     Ok((!reasons.is_empty()).then(|| reasons.join("; ")))
-}
-
-/// Says why a node has not taken a request that came with version 0.4.
-pub fn explain(error: &LinkError) -> String {
-    if error.is_refused("not_found") {
-        "its agent is too old; run `muster upgrade`".to_owned()
-    } else {
-        error.to_string()
-    }
 }
 
 impl Engine {
@@ -80,12 +68,7 @@ pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         }
         Ok::<(), LinkError>(())
     };
-    match sending.await {
-        // Only a configuration can end access on an old agent.
-        Err(error) if !error.is_refused("not_found") => {
-            Err(Fault::new(format!("it cannot be told whose access has ended: {error}"), "run `muster up` again")
-                .into())
-        }
-        _ => Ok(()),
-    }
+    let failed =
+        |error| Fault::new(format!("it cannot be told whose access has ended: {error}"), "run `muster up` again");
+    Ok(sending.await.map_err(failed)?)
 }

@@ -37,14 +37,12 @@ impl Engine {
         let comparisons = [earlier, later].map(|file| Comparison::new(self, file, prepared));
         // If the endings cannot be read, the plan asks about that access too.
         let ended = barred(&self.config.links.endings().unwrap_or_default());
-        let nothing = Barred::default();
         let mut found = Vec::new();
         for node in prepared.desired.iter().filter(|node| self.selects(&node.name)) {
-            let barred = if enforces_endings(prepared, &node.name) { &ended } else { &nothing };
             let [old, new] =
-                comparisons.each_ref().map(|file| restricted(file.render(&node.name, 0).unwrap_or_default(), barred));
+                comparisons.each_ref().map(|file| restricted(file.render(&node.name, 0).unwrap_or_default(), &ended));
             let mut access = of_files(node, &old, &new);
-            access.extend((&accounts(&old, &new) - &barred.accounts).into_iter().map(ReturningAccess::Account));
+            access.extend((&accounts(&old, &new) - &ended.accounts).into_iter().map(ReturningAccess::Account));
 
             let [old, new] = [earlier, later]
                 .map(|file| file.certificates(&node.name, &[], OtherAddresses::default()).unwrap_or_default());
@@ -76,12 +74,6 @@ fn barred(endings: &Endings) -> Barred {
         barred.keys.extend(credentials.keys.iter().cloned());
     }
     barred
-}
-
-/// Agents before version 0.4 do not.
-fn enforces_endings(prepared: &Prepared, node: &NodeName) -> bool {
-    let Some(Ok(reply)) = prepared.replies.get(node) else { return true };
-    !["0.0.", "0.1.", "0.2.", "0.3."].iter().any(|old| reply.version.starts_with(old))
 }
 
 fn restricted(mut steps: Vec<Step>, barred: &Barred) -> Vec<Step> {

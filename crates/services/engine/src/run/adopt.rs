@@ -201,6 +201,8 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         facts: reply.map(|reply| reply.facts.clone()),
         drained: None,
         is_drain_complete: false,
+        agent_release: reply.map(|reply| reply.version.clone()),
+        is_upgrading: false,
         failed_in_update: None,
         updating_since: None,
         trial: None,

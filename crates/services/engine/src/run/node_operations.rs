@@ -27,6 +27,7 @@ use crate::run::results::{Parts, emit_end};
 use crate::run::rollout::safeguards::ServiceUpdates;
 use crate::run::rollout::state::Rollout;
 use crate::run::{Run, RunContext, Start, access, update};
+use crate::upgrade;
 use crate::{Engine, EngineError, NewerOwner, Overrides};
 
 /// An operation on existing nodes.
@@ -231,12 +232,18 @@ async fn operate_all(
     if operation == NodeOperation::Update {
         stages = update::unfinished_first(stages, &observation.records);
     }
+    if operation == NodeOperation::Upgrade {
+        let size = run.config.policy.batch.map(|batch| batch.of(desired.len()));
+        stages = upgrade::plan::rounds(stages.concat(), size, observation, &run.config.providers);
+    }
     for stage in stages {
         let mut refused = None;
         if let Some((_, rounds)) = batches.filter(|_| parts.nodes.iter().all(|node| node.phase != Phase::Failed)) {
             let batch: Vec<NodeName> = stage.iter().copied().cloned().collect();
             refused = token.run_until_cancelled(rounds.prepare(&batch)).await.and_then(Result::err);
         }
+        let failed = parts.nodes.iter().find(|node| node.phase == Phase::Failed).map(|node| node.name.clone());
+        let failed = failed.filter(|_| operation == NodeOperation::Upgrade);
         let actions: Vec<Action> = stage.into_iter().map(|node| action(node, &observation.records)).collect();
         let runs: Vec<NodeTask<'_>> = actions
             .iter()
@@ -249,8 +256,14 @@ async fn operate_all(
                     open: observation.intents.iter().filter(|intent| intent.node == action.node).cloned().collect(),
                     machine: observation.machine(&action.node).cloned(),
                 };
-                let refused = refused.as_ref();
-                Box::pin(async move { operate(&mut NodeRun::new(run, part), operation, stop, refused).await })
+                let (refused, failed) = (refused.as_ref(), failed.as_ref());
+                Box::pin(async move {
+                    let mut node = NodeRun::new(run, part);
+                    match failed {
+                        Some(failed) => Ok(node.stay_unchanged(node.record.phase, failed).await),
+                        None => operate(&mut node, operation, stop, refused).await,
+                    }
+                })
             })
             .collect();
         let mut working = stream::iter(runs).buffer_unordered(run.config.limits.agents_max);
@@ -346,7 +359,7 @@ async fn operate(
             NodeOperation::Resume => undrain(node).await,
             NodeOperation::Stop => power_off(node, state, stop).await,
             NodeOperation::Reboot => reboot(node).await,
-            NodeOperation::Upgrade => upgrade(node).await,
+            NodeOperation::Upgrade => Box::pin(upgrade_agent(node)).await,
             NodeOperation::Update => Box::pin(update(node)).await,
             NodeOperation::RebootWhenIdle => Box::pin(update::defer(node, Reason::Reboot)).await,
             NodeOperation::UpdateWhenIdle => Box::pin(update::defer(node, Reason::Update)).await,
@@ -399,6 +412,7 @@ async fn power_off(node: &mut NodeRun<'_>, state: MachineState, reason: Reason) 
     let provider = provider.unwrap_or_else(|| node.run.config.providers.first());
     // A node that the provider will refuse to stop keeps its work.
     if state == MachineState::Running && provider.capabilities().power_off.is_some() {
+        Box::pin(upgrade::node::before_restart(node)).await?;
         drain::withdraw(node, Drained::Stopped, reason).await?;
         drain::run_unless_skipped(node, HookKind::Stop, reason).await?;
     }
@@ -410,22 +424,24 @@ async fn power_off(node: &mut NodeRun<'_>, state: MachineState, reason: Reason) 
     Ok(finish_as(node, &intent, Phase::Stopped).await?)
 }
 
-async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
-    let providers = &node.run.config.providers;
-    let machine = node.machine.as_ref().map(|machine| machine.id.clone());
-    let Some(machine) = machine.filter(|id| providers.of(id).capabilities().agent_update.is_some()) else {
-        return reboot(node).await;
+/// The health checks of a node do not decide about an agent that is replaced in place: they test software that keeps running.
+async fn upgrade_agent(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let Some(status) = upgrade::node::status(node).await else {
+        return Err(Fault::new("its agent does not answer", "`muster status` shows why").into());
     };
-    let before = node.record.phase;
-    let intent = node.begin(IntentAction::Start, Some(machine.clone())).await?;
-    node.enter(Phase::Joining, "the transfer of the program").await;
-    let provider = providers.of(&machine);
-    node.run.ask("update the agent", || provider.update_agent(&machine)).await?;
-    wait_until_back(node, None).await?;
-    let (_, rendered) = configure::render(node).await?;
-    let link = node.link()?;
-    checks::run_checks(node, &link, &rendered).await?;
-    Ok(finish_as(node, &intent, before).await?)
+    if !status.needs_upgrade() {
+        upgrade::node::record_release(node, &status);
+        return Ok(node.save().await?);
+    }
+    if let Some(machine) = upgrade::node::machine_with_agent_update(node) {
+        return upgrade::node::in_place(node, &machine).await.map(drop);
+    }
+
+    // A node that fails already must not hold up the run that is to repair it.
+    let was_healthy = node.record.phase == Phase::Ready && status.health.is_none_or(|health| health.failing.is_empty());
+    node.record.is_upgrading = true;
+    node.save().await?;
+    reboot_and_check_if(node, was_healthy).await
 }
 
 async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
@@ -456,6 +472,9 @@ async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 }
 
 async fn install_and_check(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    if let Some(status) = upgrade::node::status(node).await {
+        Box::pin(upgrade::node::require_protocol(node, status)).await?;
+    }
     if update::install(node).await? {
         return reboot(node).await;
     }
@@ -469,10 +488,17 @@ async fn install_and_check(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 }
 
 async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    reboot_and_check_if(node, true).await
+}
+
+async fn reboot_and_check_if(node: &mut NodeRun<'_>, must_be_healthy: bool) -> Result<(), Stop> {
     let before = node.record.phase;
-    let link = node.link()?;
-    let ask = node.run.config.limits.ask;
-    let boot = tokio::time::timeout(ask, link.status()).await.ok().and_then(Result::ok).map(|status| status.boot_id);
+    upgrade::node::refuse_downgrade(node)?;
+    let status = upgrade::node::status(node).await;
+    if status.is_some() {
+        Box::pin(upgrade::node::before_restart(node)).await?;
+    }
+    let boot = status.map(|status| status.boot_id);
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
     drain::run_unless_skipped(node, HookKind::Stop, Reason::Reboot).await?;
     let machine = node.machine.as_ref().map(|machine| machine.id.clone());
@@ -493,11 +519,14 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         Box::pin(access::bring_into_force(node)).await?;
         node.record.enrol_token = None;
     } else {
-        wait_until_back(node, boot).await?;
+        let status = wait_until_back(node, boot).await?;
+        Box::pin(upgrade::node::require_protocol(node, status)).await?;
         wait_for_boot_steps(node).await?;
-        let (_, rendered) = configure::render(node).await?;
-        let link = node.link()?;
-        checks::run_checks(node, &link, &rendered).await?;
+        if must_be_healthy {
+            let (_, rendered) = configure::render(node).await?;
+            let link = node.link()?;
+            checks::run_checks(node, &link, &rendered).await?;
+        }
     }
     Box::pin(drain::repeat_drains(node)).await?;
     node.leaving = node.record.drained == Some(Drained::Stopped);
@@ -505,8 +534,8 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     Ok(finish_as(node, &intent, if before == Phase::Failed { before } else { Phase::Ready }).await?)
 }
 
-/// Returns when its agent answers after the reboot.
-async fn wait_until_back(node: &mut NodeRun<'_>, before: Option<String>) -> Result<(), Stop> {
+/// Returns the first answer of its agent after the reboot.
+async fn wait_until_back(node: &mut NodeRun<'_>, before: Option<String>) -> Result<StatusReply, Stop> {
     node.enter(Phase::Joining, "its agent, after the restart").await;
     let limits = &node.run.config.limits;
     let deadline = tokio::time::Instant::now() + limits.reach;
@@ -516,7 +545,7 @@ async fn wait_until_back(node: &mut NodeRun<'_>, before: Option<String>) -> Resu
     loop {
         let link = node.link()?;
         match tokio::time::timeout_at(deadline, link.status()).await {
-            Ok(Ok(StatusReply { boot_id, .. })) if before.as_ref() != Some(&boot_id) => return Ok(()),
+            Ok(Ok(status)) if before.as_ref() != Some(&status.boot_id) => return Ok(status),
             Ok(Ok(_)) => "it has not rebooted yet".clone_into(&mut last),
             Ok(Err(error)) => last = error.to_string(),
             Err(_) => {}

@@ -68,7 +68,7 @@ async fn replace_keys(opened: &Opened, record: &NodeRecord, context: &Context) -
         let hint = "start its machine and run the command again, or replace the node";
         Failure::new(format!("{} was not enrolled: {reason}", record.name), hint, ExitStatus::UNREACHABLE)
     };
-    let explained = |error: LinkError| failed(endings::explain(&error));
+    let explained = |error: LinkError| failed(error.to_string());
     let address = *record.addresses.first().ok_or_else(|| failed("it has no address".to_owned()))?;
     let link_with = |authority: Authority| -> Result<Arc<dyn AgentLink>, Failure> {
         Ok(TransportLinks::new(Arc::new(authority), opened.providers.dialer(), None)?.node(&record.name, address))

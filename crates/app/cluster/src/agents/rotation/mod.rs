@@ -38,7 +38,7 @@ pub async fn survey(opened: &Opened, is_after_theft: bool, context: &Context) ->
         on_each(&opened.links()?, &records, |_, link| async move { link.ask(&TRUSTED, &()).await }).await
     {
         match answer {
-            Err(error) if error.is_refused("not_found") => old.push(record.name.as_str()),
+            Err(error) if error.is_other_protocol() => old.push(record.name.as_str()),
             Err(error) if is_after_theft || !authority.has_missed_rotation(&record.name, &record.token) => {
                 missed.insert(record.name.clone(), error.to_string());
             }
@@ -46,12 +46,8 @@ pub async fn survey(opened: &Opened, is_after_theft: bool, context: &Context) ->
         }
     }
     if !old.is_empty() {
-        let message = format!("the agents of {} are too old for a rotation", fold_names(old));
-        return Err(Failure::new(
-            message,
-            format!("run `muster upgrade -c {}` first", opened.name),
-            ExitStatus::FAILED,
-        ));
+        let message = format!("the agents of {} are of another release, and would miss the rotation", fold_names(old));
+        return Err(Failure::new(message, format!("run `muster upgrade {}` first", opened.name), ExitStatus::FAILED));
     }
 
     let context = Context { cluster: Some(opened.name.to_string()), ..context.quiet() };
@@ -215,8 +211,7 @@ impl Run<'_> {
         .await;
 
         let has_succeeded = results.iter().any(|(_, result)| result.is_ok());
-        let failed =
-            results.into_iter().filter_map(|(it, result)| Some((it.name.clone(), endings::explain(&result.err()?))));
+        let failed = results.into_iter().filter_map(|(it, result)| Some((it.name.clone(), result.err()?.to_string())));
         self.leave_out(failed.collect())?;
         if !has_succeeded && !self.missed.is_empty() {
             // Probably this machine is cut off, or the cluster is stopped.

@@ -241,12 +241,6 @@ fn problems(client: &ServiceClient<'_>, catalog: &Catalog) -> Vec<Condition> {
             "restore the network between them",
         ));
     }
-    let old = client.old_agents();
-    let is_affected = |it: &Service| it.definition.program.cleanup_ms() > 0 || it.definition.needs_current_agents();
-    if !old.is_empty() && catalog.services.values().any(is_affected) {
-        let cause = format!("the agents of {} are too old to stop these services safely", fold_names(old));
-        all.push(quorum(HealthState::Warning, cause, "run `muster upgrade`"));
-    }
     if catalog.voters.stage != Stage::Open {
         let cause = "there is no failover while voters are being replaced";
         all.push(quorum(HealthState::Warning, cause, "if that was interrupted, run `muster up`"));

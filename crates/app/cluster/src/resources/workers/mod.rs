@@ -70,8 +70,7 @@ fn condition(group: &str, nodes: &[NodeStatus]) -> Condition {
         new(HealthState::Warning, &format!("the worker has failed on {nodes}"))
             .with_remedy("`muster serve` starts it again; the log of the node's agent has the cause")
     } else if let Some(nodes) = nodes_with(None) {
-        new(HealthState::Warning, &format!("the agents of {nodes} are too old to report their workers"))
-            .with_remedy("run `muster upgrade`")
+        new(HealthState::Unknown, &format!("the agents of {nodes} report no worker")).with_remedy("run `muster up`")
     } else if let Some(nodes) = nodes_with(Some(WorkerState::Off)) {
         new(HealthState::Inactive, &format!("no controller has asked {nodes} to take tasks"))
             .with_remedy("start `muster serve`")

@@ -1,18 +1,21 @@
 //! Applies a cluster file: to the nodes, and to all other resources.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
 use muster_app::outcome::VersionResult;
 use muster_engine::compile::Compiled;
 use muster_engine::missed::Expected;
 use muster_engine::{
-    Engine, EngineError, Exit, Extent, Outcome, Overrides, Preconditions, Prepared, RolloutFiles, WantedExpiry,
-    has_unknown_length,
+    AgentUpgrade, Engine, EngineError, Exit, Extent, Outcome, Overrides, Preconditions, Prepared, RolloutFiles,
+    WantedExpiry, has_unknown_length,
 };
 use muster_plan::Plan;
 use muster_store::ClusterRecord;
+use muster_types::NodeName;
 
 use super::{Finished, skipped};
 use crate::context::Context;
@@ -46,6 +49,8 @@ pub struct FileGoal<'a> {
 /// All entries for a file, with their orders.
 pub struct FilePlan<'a> {
     pub prepared: Prepared,
+    /// The agents that have to be upgraded before anything else.
+    pub(in crate::run) upgrades: Vec<AgentUpgrade>,
     /// `None`: the cluster has no services.
     pub services: Option<ServicePlan>,
     /// Why the plan is not safe for the nodes.
@@ -159,6 +164,8 @@ impl<'a> FileGoal<'a> {
         }
         prepared = prepared.with_changes(resources.changes.clone());
         prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));
+        let upgrades = engine.upgrades(&prepared);
+        prepared = prepared.with_changes(upgrades.iter().map(AgentUpgrade::entry).collect());
         if let Some(services) = &mut services {
             services.running.add_to(&mut prepared, compiled, context);
         }
@@ -180,9 +187,11 @@ impl<'a> FileGoal<'a> {
             let former = FormerPlan { history, cluster, engine, prepared: &prepared, context };
             hazard = Box::pin(former.hazard(&overrides)).await?.or(hazard);
         }
+        let hazard = engine.upgrade_hazard(&prepared, &upgrades).or(hazard);
         let applied = applied.map(Box::new);
         Ok(FilePlan {
             prepared,
+            upgrades,
             services,
             hazard,
             cluster,
@@ -229,7 +238,24 @@ impl FilePlan<'_> {
         }
     }
 
+    /// The users whose access it ends, by node.
+    pub(in crate::run) async fn losing_access(
+        &self,
+        engine: &Engine,
+        context: &Context,
+    ) -> Result<BTreeMap<NodeName, BTreeSet<String>>, Failure> {
+        let ClusterFile { compiled, opened } = self.cluster;
+        let earlier = backlog::read(&context.pki(&opened.name), &opened.store.nodes(&opened.name).await?)?;
+        let expected = Expected::new(engine, compiled, self.applied.as_deref(), &self.prepared, earlier);
+        let due = expected.during_run().into_iter().filter(|(_, missed)| !missed.is_revoked);
+        Ok(due.filter_map(|(node, missed)| Some((node, missed.losing?))).collect())
+    }
+
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
+        if let Some(upgrade) = self.upgrades.first() {
+            let message = format!("the agent of {} has to be upgraded first", upgrade.node);
+            return Err(Failure::new(message, "run `muster up`", ExitStatus::FAILED));
+        }
         let Self { mut prepared, services, cluster, applied, resources, version, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
@@ -241,9 +267,9 @@ impl FilePlan<'_> {
         let expected = Expected::new(runner.engine, compiled, applied.as_deref(), &prepared, earlier);
         backlog::write(&pki, &expected.during_run())?;
         let policy = runner.engine.policy().clone();
-        let is_excluded = |node: &muster_types::NodeName| policy.excludes(node);
+        let is_excluded = |node: &NodeName| policy.excludes(node);
         let waits = muster_engine::backups::begins_with_backup(prepared.plan());
-        let is_due = |node: &muster_types::NodeName| waits || is_excluded(node);
+        let is_due = |node: &NodeName| waits || is_excluded(node);
         Box::pin(skipped::revoke(runner.engine, cluster, &before, (expected.during_run(), is_due), context)).await?;
         version.begin(runner.engine, &prepared, &before)?;
         if prepared.reverts_on_failure() {
@@ -283,7 +309,7 @@ impl FilePlan<'_> {
             (missed, |node| runner.engine.selects(node) || is_excluded(node)),
             context,
         ));
-        runner.token.run_until_cancelled(revoking).await.transpose()?;
+        let has_reached_all = runner.token.run_until_cancelled(revoking).await.transpose()? != Some(false);
 
         let returning = Box::pin(handover.updates.take_back(&outcome));
         services::warn(runner.token.run_until_cancelled(returning).await.unwrap_or(Ok(())), context);
@@ -305,7 +331,11 @@ impl FilePlan<'_> {
         if result == VersionResult::Succeeded && context.reporter.wants_details() {
             known_warnings::record(&warnings, &changed, &opened.name, context);
         }
-        Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
+        Ok(Finished {
+            version: version.end(result)?,
+            is_complete: execution.is_complete && has_reached_all,
+            ..Finished::of(outcome)
+        })
     }
 }
 

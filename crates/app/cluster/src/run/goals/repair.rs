@@ -56,6 +56,7 @@ impl<'a> RepairGoal<'a> {
             let former = FormerPlan { history: &history, cluster: self.cluster, engine, prepared: &prepared, context };
             hazard = Box::pin(former.hazard(&self.overrides)).await?.or(hazard);
         }
+        let hazard = engine.agents_in_the_way(&prepared).or(hazard);
         Ok(RepairPlan { goal: self, prepared, hazard, history })
     }
 }

@@ -9,19 +9,21 @@ use muster_types::NodeName;
 
 use crate::context::Context;
 use crate::file::ClusterFile;
+use crate::run::upgrade::removed_access;
 use crate::run::{Consent, DirectProposal};
 use crate::state::backlog;
 
 const PARALLEL: usize = 32;
 
-/// Stores the results in the backlog. The caller holds the lease.
+/// Stores the results in the backlog. The caller holds the lease. Returns false if access remains on a node because
+/// its agent is of another release.
 pub(super) async fn revoke(
     engine: &Engine,
     cluster: &ClusterFile,
     records: &[NodeRecord],
     (mut entries, is_due): (Backlog, impl Fn(&NodeName) -> bool),
     context: &Context,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let mut work = Vec::new();
     for (node, missed) in &mut entries {
         if missed.losing.is_some()
@@ -32,12 +34,13 @@ pub(super) async fn revoke(
         }
     }
     if work.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
 
     let results: Vec<_> = stream::iter(work).buffer_unordered(PARALLEL).collect().await;
-    results.into_iter().collect::<Result<(), Failure>>()?;
-    backlog::write(&context.pki(&cluster.opened.name), &entries)
+    let take_orders = results.into_iter().collect::<Result<Vec<bool>, Failure>>()?;
+    backlog::write(&context.pki(&cluster.opened.name), &entries)?;
+    Ok(!take_orders.contains(&false))
 }
 
 async fn revoke_on(
@@ -46,11 +49,20 @@ async fn revoke_on(
     record: &NodeRecord,
     missed: &mut Missed,
     context: &Context,
-) -> Result<(), Failure> {
-    let Some(status) = engine.status_for(record, missed).await else { return Ok(()) };
+) -> Result<bool, Failure> {
+    let Some(status) = engine.status_for(record, missed).await else { return Ok(true) };
     if !missed.needs_revocation(&status) {
         missed.is_revoked = missed.is_confirmed_by(&status);
-        return Ok(());
+        return Ok(true);
+    }
+    if !status.speaks_protocol() {
+        let access = removed_access(&missed.losing.clone().unwrap_or_default());
+        let obstacle = format!("its agent has release {}", status.version);
+        if missed.obstacle.replace(obstacle.clone()).as_ref() != Some(&obstacle) {
+            let hint = "`muster up` without `--limit` upgrades an older agent; otherwise end the access there by hand";
+            context.reporter.problem(&format!("{access} remains on {}: {obstacle}", record.name), hint);
+        }
+        return Ok(false);
     }
 
     let login = engine.owner_login(record, Some(&cluster.compiled)).await;
@@ -68,5 +80,5 @@ async fn revoke_on(
             .reporter
             .notice(&format!("{node} lacks its configuration, but the removed access of {users} has ended"));
     }
-    Ok(())
+    Ok(true)
 }

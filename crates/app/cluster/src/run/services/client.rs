@@ -324,10 +324,6 @@ impl<'a> ServiceClient<'a> {
                     self.silent.remove(&node);
                     answers.insert(node, answer);
                 }
-                Err(error) if error.refusal() == Some("not_found") => {
-                    let why = format!("the agent of {node} is too old for services; `muster upgrade` replaces it");
-                    self.silent.insert(node, why);
-                }
                 Err(error) => drop(self.silent.insert(node, muster_stdx::chain(&error))),
             }
             let has_majority = self.catalog.as_ref().is_some_and(|Catalog { voters, .. }| {

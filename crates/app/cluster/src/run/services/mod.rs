@@ -6,7 +6,6 @@ mod adoption;
 mod client;
 pub mod fencing;
 mod last_round;
-mod old_agents;
 mod orders;
 mod plan;
 mod planned;

@@ -67,7 +67,6 @@ impl ServiceClient<'_> {
 
     /// Applies to the whole group, and to all copies.
     pub async fn set_maintenance(&mut self, name: &str, is_on: bool) -> Result<(), Failure> {
-        self.require_current_agents("the maintenance mode")?;
         let (entries, mut catalog) = (self.entries(base_name(name))?, self.draft()?);
         let all: BTreeSet<String> =
             entries.iter().flat_map(|entry| catalog.group_of(entry)).map(|(name, _)| name.clone()).collect();

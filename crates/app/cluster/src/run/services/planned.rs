@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::{Refused, Rounds};
-use muster_failover::{Catalog, State, Table, base_name};
+use muster_failover::{Catalog, PROTOCOL, State, Table, base_name};
 use muster_plan::Batch;
 use muster_types::NodeName;
 use tokio::sync::Mutex;
@@ -132,6 +132,12 @@ impl ServiceClient<'_> {
 
     /// Returns the running services that had to stop.
     async fn evacuate(&mut self, nodes: &BTreeSet<String>, absence: Absence) -> Result<BTreeSet<String>, Failure> {
+        if let Some((node, _)) = self.answers.iter().find(|(_, answer)| answer.protocol != PROTOCOL) {
+            let message =
+                format!("services cannot be moved safely, since the agent of {node} has another protocol for them");
+            let hint = "stop them with `muster service stop`, and run `muster upgrade --no-drain`";
+            return Err(Failure::new(message, hint, ExitStatus::FAILED));
+        }
         let (after, table) = (self.draft_without(nodes)?, self.table());
         let (mut moving, mut stopping, mut running) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (name, node) in table.assigned.iter().map(|(name, found)| (name, &found.node)) {
@@ -149,11 +155,10 @@ impl ServiceClient<'_> {
             self.keep_majority_without(nodes).await?;
             self.wait_for_voters(nodes).await;
         }
-        // A current agent orders the stops on its own node.
+        // An agent orders the stops on its own node.
         let leaving: BTreeSet<String> = moving.union(&stopping).cloned().collect();
         let places: BTreeSet<&String> = leaving.iter().map(|name| &table.assigned[name].node).collect();
-        if places.len() > 1 || !self.old_agents().is_empty() {
-            self.stop_old_units().await?;
+        if places.len() > 1 {
             self.pause(leaving).await?;
         }
         self.publish_checked(self.draft_without(nodes)?).await?;
@@ -208,7 +213,6 @@ impl ServiceClient<'_> {
             }
             self.publish_checked(catalog).await?;
             self.wait_until_stopped(None).await?;
-            self.stop_old_units().await?;
             names = &names - &next;
         }
     }

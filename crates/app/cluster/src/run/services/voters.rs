@@ -211,9 +211,6 @@ impl ServiceClient<'_> {
             let message = format!("the address {address} of service {name} belongs to the node {node}");
             return Err(Failure::usage(message, "choose an address that no node can get"));
         }
-        if definition.needs_current_agents() {
-            self.require_current_agents(&format!("the settings of service {name}"))?;
-        }
         Ok(())
     }
 }

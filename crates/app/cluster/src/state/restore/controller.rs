@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use muster_api::LOAD;
 use muster_app::error::Failure;
+use muster_engine::LinkError;
 use muster_engine::TransportLinks;
 use muster_pki::Authority;
 use muster_store::{ClusterRecord, Store as _};
@@ -57,14 +58,16 @@ impl Backup {
         loop {
             let waited = begun.elapsed();
             let answers = on_each(&links, &nodes, |_, link| async move {
-                Ok(tokio::time::timeout(ANSWER_TIMEOUT, link.ask(&LOAD, &())).await.ok().and_then(Result::ok))
+                Ok(tokio::time::timeout(ANSWER_TIMEOUT, link.ask(&LOAD, &())).await.ok())
             });
-            let replies: Vec<_> = answers.await.into_iter().filter_map(|(_, answer)| answer.ok()?).collect();
+            let answers: Vec<_> = answers.await.into_iter().filter_map(|(_, answer)| answer.ok()?).collect();
+            let cannot_tell = answers.iter().any(|answer| answer.as_ref().is_err_and(LinkError::is_other_protocol));
+            let replies: Vec<_> = answers.into_iter().flatten().collect();
             if replies.is_empty() {
                 // Machines in a cloud are taken over by their tags, also if they are stopped or cannot be reached.
                 let is_in_cloud = providers.each().any(|provider| provider.capabilities().cloud_resources.is_some());
                 let had_controller = Authority::exists(&saved.documents.at("controller/pki"))?;
-                return Ok(is_in_cloud && had_controller && !nodes.is_empty());
+                return Ok((is_in_cloud || cannot_tell) && had_controller && !nodes.is_empty());
             }
             let ages = replies.iter().filter_map(|reply| reply.controller_age_ms);
             match ages.min().map(Duration::from_millis).filter(|age| *age < SILENCE_MAX) {

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use muster_provider::{Machine, PUBLIC_ADDRESS_TAG};
 use muster_stdx::Backoff;
 use muster_types::{InterfaceAddress, NodeName, Phase, Timestamp, fold_names, is_announceable};
-use muster_wireguard::{INTERFACE, KEY, LEAVE, PublicKey, REMOVE, with_port};
+use muster_wireguard::{INTERFACE, KEY, LEAVE, PublicKey, with_port};
 use tokio::time::{Instant, timeout};
 
 use super::network::TunnelEnd;
@@ -28,7 +28,6 @@ use crate::{EngineConfig, EngineError};
 const RECORD: &str = "record the VPN";
 /// Hubs that have not taken the key of a node get it again after this time.
 const RESEND_AFTER: Duration = Duration::from_secs(5);
-const OLD_AGENT: &str = "its agent is too old for a VPN";
 
 type Key = (PublicKey, Vec<InterfaceAddress>);
 
@@ -53,10 +52,6 @@ pub(crate) async fn begin(
         Some((node, machine, ask_key(config, &node.name, *machine.addresses.first()?).await))
     }));
     let keys: Vec<_> = keys.await.into_iter().flatten().collect();
-    if let Some((node, ..)) = keys.iter().find(|(.., key)| key.as_ref().is_err_and(|it| it.is_refused("not_found"))) {
-        let hint = "run `muster upgrade` first".to_owned();
-        return Err(EngineError::Unsupported { message: format!("{}: {OLD_AGENT}", node.name), hint });
-    }
     let fits = vpn.replace(|stored| {
         let mut network = stored.clone().unwrap_or_else(|| Network::new(wanted.settings.clone()));
         let fits = network.admit(&wanted.settings, &plan.nodes);
@@ -258,11 +253,7 @@ pub(crate) async fn connect(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     node.run.hold.check()?;
     if network.is_ending {
         // The tunnel stays until the services use the other addresses.
-        let removed = match node.link()?.ask(&LEAVE, &()).await {
-            Err(error) if error.is_refused("not_found") => node.link()?.ask(&REMOVE, &()).await,
-            result => result,
-        };
-        return removed.or_else(|error| if error.is_refused("not_found") { Ok(()) } else { Err(fault(&error).into()) });
+        return Ok(node.link()?.ask(&LEAVE, &()).await.map_err(|error| fault(&error))?);
     }
     let (Some(desired), Some(machine)) = (node.desired, &node.machine) else { return Ok(()) };
     let key = ask_key(config, name, node.address()?).await.map_err(|error| fault(&error))?;
@@ -324,7 +315,6 @@ async fn wait_for_hub(node: &mut NodeRun<'_>, vpn: &Vpn, is_changed: bool) -> Re
 
 fn fault(error: &LinkError) -> Fault {
     match error {
-        error if error.is_refused("not_found") => Fault::new(OLD_AGENT, "run `muster upgrade`"),
         LinkError::Refused { hint, .. } if !hint.is_empty() => Fault::new(format!("its tunnel: {error}"), hint),
         _ => Fault::new(format!("its tunnel: {error}"), "remove the cause, then run `muster up` again"),
     }

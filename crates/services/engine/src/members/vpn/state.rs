@@ -150,10 +150,7 @@ impl Vpn {
 
     /// Removes the tunnel of a node that has left a VPN which ends, and with the last one the record.
     pub async fn remove_tunnel(&self, link: &(dyn AgentLink + 'static), node: &NodeName) -> Result<(), LinkError> {
-        match timeout(SEND_TIMEOUT, link.ask(&REMOVE, &())).await.map_err(|_| late())? {
-            Err(error) if error.is_refused("not_found") => {}
-            result => result?,
-        }
+        timeout(SEND_TIMEOUT, link.ask(&REMOVE, &())).await.map_err(|_| late())??;
         let forgotten = self.replace(|stored| {
             if let Some(network) = stored.as_mut().filter(|network| network.is_ending) {
                 network.members.remove(node);

@@ -21,7 +21,7 @@ const DOUBLINGS_MAX: u32 = 8;
 
 pub type Backlog = BTreeMap<NodeName, Missed>;
 
-/// The stored entry of a node. Its first format is that of version 0.4.
+/// The stored entry of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Missed {

@@ -99,9 +99,6 @@ pub(crate) async fn send(config: &EngineConfig, record: &NodeRecord, request: &R
     let link = config.links.node(&record.name, *address);
     match tokio::time::timeout(config.limits.list, link.ask(&REVOKE, request)).await {
         Ok(Ok(revoked)) => revoked.problems,
-        Ok(Err(error)) if error.is_refused("not_found") => {
-            vec!["an agent before version 0.4 ends access only with a whole configuration".to_owned()]
-        }
         Ok(Err(error)) => vec![error.to_string()],
         Err(_) => vec!["no answer in time".to_owned()],
     }

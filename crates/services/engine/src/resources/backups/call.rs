@@ -16,7 +16,7 @@ pub struct Call {
     last_line: String,
 }
 
-/// `None` if the node has nothing to do with backups, or its agent is too old for them.
+/// `None` if the node has nothing to do with backups.
 pub fn status_of(reply: &StatusReply) -> Option<Status> {
     Status::deserialize(reply.parts.get(STATUS_PART)?).ok()
 }
@@ -57,7 +57,7 @@ impl Call {
             }
         };
         self.events = None;
-        let remedy = "run the command again; an agent before 0.5 needs `muster upgrade`";
+        let remedy = "run the command again after `muster up`";
         cause.map(|cause| Message::Failed { key: None, fault: Fault::new(cause.trim_end_matches([':', ' ']), remedy) })
     }
 }

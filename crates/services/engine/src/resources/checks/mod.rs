@@ -218,8 +218,7 @@ impl Candidate<'_> {
 
     /// Whether the run provides something that the validators may need, before it repeats them.
     fn may_pass_later(&self, edit: &Edit, findings: &[Finding]) -> bool {
-        let holds_steps = !self.inputs.prepared.previews.has_old_agent(&self.node.name);
-        holds_steps && stages::before_files(edit).is_some()
+        stages::before_files(edit).is_some()
             || stages::before_reloads(edit, findings, host_of(self.node).is_some()).is_some()
             || self.gets_certificate()
     }

@@ -42,7 +42,7 @@ pub(super) fn all<'a>(
             (_, Some(_)) => of_mount(&volume, mount.map_or(MountState::Unmounted, |mount| mount.state)),
             _ if matches!(replies.get(node), Some(Ok(_))) => {
                 condition(&volume, HealthState::Warning, "it is not monitored: its agent does not report volumes")
-                    .with_remedy("`muster upgrade` updates the agent")
+                    .with_remedy("run `muster up`")
             }
             (Some(HealthState::Inactive), _) => condition(&volume, HealthState::Inactive, "its node is stopped"),
             _ => condition(&volume, HealthState::Unknown, "its node does not answer")

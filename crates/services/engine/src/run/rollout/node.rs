@@ -114,7 +114,7 @@ pub(crate) async fn begin_trial(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
     let agent = agent_of(node)?;
     let is_open = match agent.insist(TrialOrder::Begin(terms), node.run.config.limits.reach).await {
         Ok(stage) => stage == TrialStage::Open,
-        Err(error) if error.is_refused("not_found") || edit.role == Role::Repair => false,
+        Err(_) if edit.role == Role::Repair => false,
         Err(error) => {
             let hint = "check the node and its disk, then run `muster up` again";
             return Err(Fault::new(format!("it cannot save its configuration for a revert: {error}"), hint).into());

@@ -57,9 +57,7 @@ impl Prepared {
         let edits = || self.rollout.edits.iter().filter(|(node, _)| asking.contains(*node));
         let mut by_cause: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
         for (node, edit) in edits() {
-            let cause = if self.previews.has_old_agent(node) {
-                "an agent before version 0.4 cannot revert an edit; run `muster upgrade` first"
-            } else if edit.degraded.as_ref().is_some_and(|degraded| degraded.is_healthy) {
+            let cause = if edit.degraded.as_ref().is_some_and(|degraded| degraded.is_healthy) {
                 continue;
             } else if edit.degraded.as_ref().is_some_and(|degraded| degraded.passing.is_empty()) {
                 "failing already, so only a failed step or unit can stop the rollout"

@@ -95,9 +95,6 @@ async fn revert(context: RunContext<'_>, agent: TrialAgent<'_>, changed: &Change
         Ok(TrialStage::Open | TrialStage::Confirmed | TrialStage::Reverting) => {
             return Restoration::Failed("its revert has not ended in time".to_owned());
         }
-        Err(error) if error.is_refused("not_found") => {
-            return Restoration::Refused("an agent before version 0.4 cannot revert; run `muster upgrade`".to_owned());
-        }
         Err(error) => return Restoration::Failed(format!("its agent does not answer: {error}")),
     }
 

@@ -39,13 +39,13 @@ impl Prepared {
         self
     }
 
-    /// Nodes outside a rollout, and agents before 0.4, end all removed access only with their whole document.
+    /// Nodes outside a rollout end all removed access only with their whole document.
     pub(crate) fn hold_for_refusals(&mut self, refusals: BTreeMap<NodeName, String>) {
         self.rollout.safeguards.removals = self.removed_machines();
         self.rollout.safeguards.held = self.nodes_with(|action| match action.verb {
             Verb::Replace => true,
             Verb::Create => self.reverts_on_failure(),
-            Verb::Configure => self.rollout.is_decisive(&action.node) && !self.previews.has_old_agent(&action.node),
+            Verb::Configure => self.rollout.is_decisive(&action.node),
             Verb::Start | Verb::Keep | Verb::Remove => false,
         });
         self.rollout.safeguards.refusals = refusals;

@@ -95,7 +95,7 @@ pub(super) async fn stays_healthy(
     }
 }
 
-/// `None` from an agent before version 0.5. The checks and the confirmation report a node that does not answer.
+/// `None` if the node does not answer, which the checks and the confirmation report.
 pub(super) async fn sample(link: &(dyn AgentLink + 'static)) -> Option<TouchedUnits> {
     timeout(ANSWER_LIMIT, link.ask(&TOUCHED_UNITS, &())).await.ok()?.ok()
 }

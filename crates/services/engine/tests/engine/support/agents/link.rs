@@ -102,7 +102,8 @@ impl AgentLink for Link {
         let applier = state.applier(&machine);
         let revoked = applier.revoked.as_ref().map(|hash| (REVOKED_PART.to_owned(), json!(hash)));
         Ok(StatusReply {
-            version: "test".to_owned(),
+            version: muster_types::upgrade::RELEASE.to_owned(),
+            protocol: muster_api::upgrade::PROTOCOL,
             cluster: bootstrap.cluster,
             node: bootstrap.node,
             boot_id: String::new(),

@@ -1,0 +1,4 @@
+//! Upgrades the agents of older releases, with nothing but the bootstrap of `muster_api::upgrade`.
+
+pub(crate) mod node;
+pub(crate) mod plan;
