@@ -118,42 +118,6 @@ mod size {
 mod nodes {
     use super::*;
 
-    /// The same program with another version number, like an older package.
-    fn older(program: &Path) {
-        let version = env!("CARGO_PKG_VERSION");
-        let zeros = version.replace(|c: char| c.is_ascii_digit(), "0");
-        let script = format!("s/{}/{zeros}/g", version.replace('.', "[.]"));
-        let mut sed = Command::new("sed");
-        sed.env("LC_ALL", "C").arg(script).arg(program!());
-        let file = fs_err::File::create(program).unwrap().into_parts().0;
-        assert!(sed.stdout(file).status().unwrap().success());
-        fs_err::set_permissions(program, PermissionsExt::from_mode(0o755)).unwrap();
-    }
-
-    #[test]
-    fn older_agents_continue_working_and_are_upgraded_one_after_the_other() {
-        require_nodes();
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("muster");
-        older(&program);
-        let sandbox = Sandbox::new(&program);
-        sandbox.write("cluster.yaml", FILE);
-        sandbox.muster(&["up"]).success();
-        sandbox.muster(&["scale", "web=2"]).success();
-        // Like a package upgrade: the new file replaces the old one, and running processes continue.
-        fs_err::remove_file(&program).unwrap();
-        std::os::unix::fs::symlink(program!(), &program).unwrap();
-        sandbox.muster(&["exec", "*", "--", "true"]).success();
-        let reported = sandbox.muster(&["status"]).success();
-        assert!(reported.stderr.contains("3 agents are older"), "{reported}");
-        let done = sandbox.muster(&["upgrade", "--jsonl"]).success();
-        let phases = done.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        let phases = phases.filter(|event| event["phase"] == "booting" || event["phase"] == "ready");
-        let phases: Vec<String> = phases.map(|event| event["phase"].as_str().unwrap().to_owned()).collect();
-        assert_eq!(phases.join(" "), ["booting ready"; 3].join(" "), "{done}");
-        assert!(sandbox.muster(&["upgrade"]).success().stderr.contains("all agents are up to date"));
-    }
-
     #[test]
     fn what_nodes_are_busy_with_is_shown_and_silence_is_reported() {
         require_nodes();

@@ -41,7 +41,7 @@ impl AgentLink for Link {
             enrolled: true,
             cluster: ClusterName::new("demo").unwrap(),
             version: muster_types::upgrade::RELEASE.to_owned(),
-            protocol: muster_api::upgrade::PROTOCOL,
+            protocol: muster_api::upgrade::PROTOCOL.to_owned(),
             boot_id: String::new(),
             booted_at: Timestamp::UNIX_EPOCH,
             certificate_not_after: None,

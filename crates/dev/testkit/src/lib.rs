@@ -41,6 +41,6 @@ pub use servers::mail::{Mail, MailSecurity, MailServer};
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
 pub use ssh_hosts::{Imitation, SshHosts, TOOLS, UsedHost};
-pub use stripped::{install_release, install_released, program_of_soak, replace_program, stripped};
+pub use stripped::{install_older, install_release, install_released, program_of_soak, replace_program, stripped};
 pub use traces::Traces;
 pub use wait::{PATIENCE, wait_for};

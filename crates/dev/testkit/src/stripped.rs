@@ -59,6 +59,22 @@ fn install(released: &Path, folder: &Path) -> PathBuf {
     program
 }
 
+/// Installs an older program into `folder`, and returns its path. That is the released program if a soak has built one, and
+/// otherwise a copy of `program` with another release and another protocol.
+pub fn install_older(program: &Path, folder: &Path) -> PathBuf {
+    if std::env::var_os("MUSTER_TEST_RELEASED").is_some() {
+        return install_released(folder);
+    }
+    let release = env!("CARGO_PKG_VERSION");
+    let (pattern, zeros) = (release.replace('.', "[.]"), release.replace(char::is_numeric, "0"));
+    let older = folder.join("muster");
+    let mut edit = Command::new("sh");
+    edit.args(["-c", r#"LC_ALL=C sed "$0" "$1" >"$2" && chmod 755 "$2""#]);
+    edit.arg(format!("s/{pattern}/{zeros}/g; s/protocol-[1-9]/protocol-0/g")).arg(program).arg(&older);
+    Running::start(edit).wait_within(PATIENCE).success();
+    older
+}
+
 /// Replaces a program that may be running, as a package manager does.
 pub fn replace_program(from: &Path, program: &Path) {
     let new = program.with_extension("new");

@@ -14,3 +14,4 @@ mod support;
 mod systemd;
 mod two_providers;
 mod unprivileged;
+mod upgrade;

@@ -31,6 +31,7 @@ mod stock_linux;
 mod systems;
 mod team;
 mod transfer;
+mod upgrade;
 mod used;
 mod used_hosts;
 mod vm;

@@ -68,33 +68,6 @@ fn adding_a_host_needs_no_login_to_the_others() {
 }
 
 #[test]
-fn an_upgrade_restarts_the_agent_and_nothing_else() {
-    let folder = tempfile::tempdir().unwrap();
-    let older = folder.path().join("muster");
-    // The same program with a lower version of the same length.
-    let version = env!("CARGO_PKG_VERSION");
-    let change = format!("s/{}/{}/g", version.replace('.', "\\."), version.replace(char::is_numeric, "0"));
-    fs_err::copy(crate::program(), &older).unwrap();
-    assert!(
-        std::process::Command::new("sed")
-            .env("LC_ALL", "C")
-            .args(["-i", &change])
-            .arg(&older)
-            .status()
-            .unwrap()
-            .success()
-    );
-    let lab = Lab::on(SshHosts::with_program(1, &older));
-    lab.describe("hosts: [a1], cloud_init: { runcmd: ['sleep 900 >/dev/null 2>&1 &'] }");
-    lab.run(&[older.to_str().unwrap(), "up"]).success();
-    let machine = || lab.hosts.run("a1", "cat /proc/sys/kernel/random/boot_id; pgrep -xf 'sleep 900'");
-    let before = machine();
-    assert_says(&lab.muster("upgrade").success(), &["1 of 1 upgraded"]);
-    assert_eq!(lab.muster("status --json").success().json()["nodes"][0]["agent"], version);
-    assert_eq!(machine(), before);
-}
-
-#[test]
 fn a_host_with_only_busybox_gets_files_users_and_commands() {
     let lab = Lab::on(SshHosts::new(1, 0));
     let script = "echo old >/etc/motd; rm -f /usr/sbin/useradd /usr/sbin/groupadd /usr/bin/openssl /usr/bin/apt-get \

@@ -31,7 +31,7 @@ pub struct StatusReply {
     pub version: String,
     /// See `upgrade::PROTOCOL`.
     #[serde(default)]
-    pub protocol: u32,
+    pub protocol: String,
     pub cluster: ClusterName,
     pub node: NodeName,
     /// Changes with every boot of the machine.

@@ -7,8 +7,8 @@ use muster_types::upgrade::{is_newer, is_older};
 
 use crate::{ApiError, StatusReply};
 
-/// Raise it with each change of a route, or of a node's document, that the other side would misread.
-pub const PROTOCOL: u32 = 2;
+/// Raise its number with each change of a route, or of a node's document, that the other side would misread.
+pub const PROTOCOL: &str = "protocol-2";
 
 /// The code of the refusal of every route outside the bootstrap, if owner and agent have different numbers.
 pub const OTHER_PROTOCOL: &str = "other_protocol";
@@ -24,7 +24,7 @@ const BOOTSTRAP_PREFIX: &str = "/v1/";
 
 /// The path at which an agent serves a route.
 pub fn path_of(route: &str) -> String {
-    if is_bootstrap(route) { route.to_owned() } else { format!("/v{PROTOCOL}{route}") }
+    if is_bootstrap(route) { route.to_owned() } else { format!("/{PROTOCOL}{route}") }
 }
 
 pub fn is_bootstrap(route: &str) -> bool {
@@ -49,6 +49,6 @@ impl StatusReply {
 
     /// A newer agent is never replaced by this program.
     pub fn needs_upgrade(&self) -> bool {
-        is_older(&self.version) || self.protocol < PROTOCOL && !is_newer(&self.version)
+        is_older(&self.version) || !self.speaks_protocol() && !is_newer(&self.version)
     }
 }

@@ -41,7 +41,7 @@ impl Status {
         let summary = node.identity.summary();
         let mut status = StatusReply {
             version: muster_types::upgrade::RELEASE.to_owned(),
-            protocol: muster_api::upgrade::PROTOCOL,
+            protocol: muster_api::upgrade::PROTOCOL.to_owned(),
             cluster: node.cluster.clone(),
             node: node.name.clone(),
             boot_id: node.boot.id.clone(),

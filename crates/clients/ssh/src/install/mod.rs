@@ -4,6 +4,7 @@ mod distribution;
 pub(crate) mod first_contact;
 mod programs;
 mod server;
+mod upgrade;
 
 use muster_stdx::AgentUnit;
 use muster_types::Redacted;

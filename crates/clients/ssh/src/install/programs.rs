@@ -7,8 +7,8 @@ use std::sync::Arc;
 use muster_provider::{ProviderError, program_for, require_static};
 use tokio::sync::Mutex;
 
-use super::PROGRAM;
 use super::distribution::Distribution;
+use super::upgrade;
 use crate::{Payload, Problem, Session, SshError};
 
 /// This program, which is also the agent, and builds for other architectures next to it, such as `muster-aarch64`. Hosts that are
@@ -37,9 +37,9 @@ impl Programs {
     /// Copies the matching program to a host. Needs root's rights. Returns false if the host already had it, or has a
     /// newer release, which is never replaced.
     pub async fn deliver(&self, session: &Session) -> Result<bool, SshError> {
-        let found = session.run(&format!("uname -sm && {{ {PROGRAM} --version 2>/dev/null || :; }}")).await?.text()?;
+        let found = session.run(&format!("uname -sm && {}", upgrade::print_installed_release())).await?.text()?;
         let (machine, installed) = found.split_once('\n').unwrap_or((&found, ""));
-        if installed.split_whitespace().nth(1).is_some_and(muster_types::upgrade::is_newer) {
+        if upgrade::would_downgrade(installed) {
             return Ok(false);
         }
         let missing = |reason| SshError::new(session.target(), Problem::Architecture, reason);

@@ -157,6 +157,21 @@ pub const SOAKS: &[Soak] = &[
         ),
     },
     Soak {
+        name: "bootstrap",
+        what: "Lets version 0.5 create clusters of used hosts and of sandbox nodes, and upgrades them with `up` and with a \
+               controller: with an edit, with a service, with a host that was off, and with a new agent that fails.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            HOSTS,
+            CONTROLLER,
+            &["crates/muster/tests/ssh_hosts", "crates/muster/tests/local"],
+        ],
+        work: Work::Tests(
+            Tests::new("--workspace --test ssh_hosts --test local", &["upgrade::"]).with_released("0feac4ab"),
+        ),
+    },
+    Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on all recipes but \
                `slurm`, `jupyterhub` and `apptainer`, the sequences of edits of all known failures, and sequences that set, change and remove \

@@ -4,6 +4,7 @@ mod cycles;
 mod early_returns;
 mod links;
 mod manifests;
+mod releases;
 mod shell_assertions;
 mod shell_syntax;
 mod sources;
@@ -30,6 +31,7 @@ pub(crate) fn check() -> Result<()> {
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);
+    complaints.extend(releases::complaints(&read_if(releases::is_checked)?));
     let pages = read("md")?;
     complaints.extend(links::complaints(&pages));
     for files in [sources, pages, read("sh")?, read_if(|path| path.ends_with("recipe.yaml"))?] {

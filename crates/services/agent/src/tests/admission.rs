@@ -61,7 +61,7 @@ async fn an_operator_finds_every_route_and_learns_of_others() {
     }
     for (method, path, code) in [
         (Method::GET, "/v1/logs", "other_protocol"),
-        (Method::GET, "/v3/logs", "other_protocol"),
+        (Method::GET, "/protocol-3/logs", "other_protocol"),
         (Method::DELETE, "/v1/status", "method_not_allowed"),
     ] {
         let (status, body) = raw.ask_bytes(&method, path, Bytes::new()).await.unwrap();

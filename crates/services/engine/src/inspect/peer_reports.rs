@@ -124,7 +124,7 @@ mod tests {
         };
         let reply = StatusReply {
             version: muster_types::upgrade::RELEASE.to_owned(),
-            protocol: muster_api::upgrade::PROTOCOL,
+            protocol: muster_api::upgrade::PROTOCOL.to_owned(),
             cluster: ClusterName::new("demo").unwrap(),
             node: node(name),
             boot_id: String::new(),

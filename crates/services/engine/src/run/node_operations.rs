@@ -359,7 +359,7 @@ async fn operate(
             NodeOperation::Resume => undrain(node).await,
             NodeOperation::Stop => power_off(node, state, stop).await,
             NodeOperation::Reboot => reboot(node).await,
-            NodeOperation::Upgrade => Box::pin(upgrade_agent(node)).await,
+            NodeOperation::Upgrade => Box::pin(upgrade::node::upgrade(node)).await,
             NodeOperation::Update => Box::pin(update(node)).await,
             NodeOperation::RebootWhenIdle => Box::pin(update::defer(node, Reason::Reboot)).await,
             NodeOperation::UpdateWhenIdle => Box::pin(update::defer(node, Reason::Update)).await,
@@ -424,26 +424,6 @@ async fn power_off(node: &mut NodeRun<'_>, state: MachineState, reason: Reason) 
     Ok(finish_as(node, &intent, Phase::Stopped).await?)
 }
 
-/// The health checks of a node do not decide about an agent that is replaced in place: they test software that keeps running.
-async fn upgrade_agent(node: &mut NodeRun<'_>) -> Result<(), Stop> {
-    let Some(status) = upgrade::node::status(node).await else {
-        return Err(Fault::new("its agent does not answer", "`muster status` shows why").into());
-    };
-    if !status.needs_upgrade() {
-        upgrade::node::record_release(node, &status);
-        return Ok(node.save().await?);
-    }
-    if let Some(machine) = upgrade::node::machine_with_agent_update(node) {
-        return upgrade::node::in_place(node, &machine).await.map(drop);
-    }
-
-    // A node that fails already must not hold up the run that is to repair it.
-    let was_healthy = node.record.phase == Phase::Ready && status.health.is_none_or(|health| health.failing.is_empty());
-    node.record.is_upgrading = true;
-    node.save().await?;
-    reboot_and_check_if(node, was_healthy).await
-}
-
 async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let has_other_failure = node.record.phase == Phase::Failed && !node.record.has_failed_update();
     let reason = if node.record.has_failed_update() { String::new() } else { node.record.reason.clone() };
@@ -491,7 +471,7 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     reboot_and_check_if(node, true).await
 }
 
-async fn reboot_and_check_if(node: &mut NodeRun<'_>, must_be_healthy: bool) -> Result<(), Stop> {
+pub(crate) async fn reboot_and_check_if(node: &mut NodeRun<'_>, must_be_healthy: bool) -> Result<(), Stop> {
     let before = node.record.phase;
     upgrade::node::refuse_downgrade(node)?;
     let status = upgrade::node::status(node).await;

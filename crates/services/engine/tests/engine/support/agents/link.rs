@@ -103,7 +103,7 @@ impl AgentLink for Link {
         let revoked = applier.revoked.as_ref().map(|hash| (REVOKED_PART.to_owned(), json!(hash)));
         Ok(StatusReply {
             version: muster_types::upgrade::RELEASE.to_owned(),
-            protocol: muster_api::upgrade::PROTOCOL,
+            protocol: muster_api::upgrade::PROTOCOL.to_owned(),
             cluster: bootstrap.cluster,
             node: bootstrap.node,
             boot_id: String::new(),

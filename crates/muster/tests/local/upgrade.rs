@@ -1,0 +1,106 @@
+//! Sandbox nodes get a new agent by a restart, and their supervisor is replaced.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use muster_testkit::{Output, Running, Sandbox, install_older, program, replace_program, require_nodes, stripped};
+use serde_json::Value;
+
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+const FILE: &str = "cluster: demo\ngroups: { web: { count: 2, cloud_init: { runcmd: ['echo run >>/srv/runs'] } } }\n";
+
+fn today() -> PathBuf {
+    stripped(program!(), env!("CARGO_TARGET_TMPDIR"))
+}
+
+/// Creates the cluster with an older program.
+fn create(sandbox: &Sandbox, older: &Path) {
+    sandbox.write("cluster.yaml", FILE);
+    let like = sandbox.command::<&str>(&[]);
+    let mut command = Command::new(older);
+    command.arg("up").current_dir(sandbox.work()).env_clear();
+    command.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    Running::start(command).wait().success();
+}
+
+fn upgraded(sandbox: &Sandbox) -> Vec<bool> {
+    let status = sandbox.muster(&["status", "--json"]).json();
+    status["nodes"].as_array().unwrap().iter().map(|node| node["agent"].as_str().unwrap() == RELEASE).collect()
+}
+
+fn supervisor(sandbox: &Sandbox) -> Value {
+    let identity = sandbox.state().join("clusters/demo/local/shepherd.json");
+    serde_json::from_slice(&fs_err::read(identity).unwrap()).unwrap()
+}
+
+#[track_caller]
+fn assert_has_its_data(sandbox: &Sandbox) {
+    for node in ["web-1", "web-2"] {
+        assert_eq!(sandbox.muster(&["exec", node, "--", "cat", "/srv/runs"]).success().stdout, "run\n");
+    }
+}
+
+#[track_caller]
+fn assert_prints(output: &Output, text: &str) {
+    assert!(output.to_string().contains(text), "{output}");
+}
+
+#[test]
+fn up_asks_and_restarts_one_node_after_the_other() {
+    require_nodes();
+    let folder = tempfile::tempdir().unwrap();
+    let program = install_older(&today(), folder.path());
+    let sandbox = Sandbox::new(&program);
+    create(&sandbox, &program);
+    replace_program(&today(), &program);
+
+    assert_prints(&sandbox.muster(&["up"]).exits(64), "one node after the other restarts");
+    assert_eq!(upgraded(&sandbox), [false, false]);
+
+    let done = sandbox.muster(&["up", "--yes", "--jsonl"]).success();
+    let events = done.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let phases = events.filter_map(|event| event["phase"].as_str().map(str::to_owned));
+    let phases: Vec<String> = phases.filter(|phase| phase == "booting" || phase == "ready").take(4).collect();
+    assert_eq!(phases, ["booting", "ready", "booting", "ready"], "{done}");
+    assert_eq!(upgraded(&sandbox), [true, true]);
+    assert_has_its_data(&sandbox);
+
+    sandbox.muster(&["stop", "--yes"]).success();
+    sandbox.muster(&["start"]).success();
+    assert_eq!(supervisor(&sandbox)["release"], RELEASE);
+}
+
+#[test]
+fn a_supervisor_with_another_program_is_replaced_with_all_its_nodes() {
+    require_nodes();
+    let folder = tempfile::tempdir().unwrap();
+    let sandbox = Sandbox::new(today());
+    create(&sandbox, &install_older(&today(), folder.path()));
+
+    assert_prints(&sandbox.muster(&["up"]).exits(64), "all these nodes restart at once");
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(upgraded(&sandbox), [true, true]);
+    assert_eq!(supervisor(&sandbox)["release"], RELEASE);
+    assert_has_its_data(&sandbox);
+}
+
+#[test]
+fn a_node_whose_new_agent_fails_runs_its_former_one() {
+    require_nodes();
+    let folder = tempfile::tempdir().unwrap();
+    let program = install_older(&today(), folder.path());
+    let sandbox = Sandbox::new(&program);
+    create(&sandbox, &program);
+    replace_program(&today(), &program);
+
+    // The upgrade ends its preparation with `sync`. This one makes the new agent look as if it had crashed at its first start.
+    let crash = "printf '#!/bin/sh\\necho it crashed >/var/lib/muster/upgrade/started' >/usr/local/bin/sync; chmod +x /usr/local/bin/sync";
+    sandbox.muster(&["exec", "web-1", "--", "sh", "-c", crash]).success();
+    assert_prints(&sandbox.muster(&["up", "--yes"]).exits(1), "runs again: it crashed");
+    assert_eq!(upgraded(&sandbox), [false, false]);
+
+    sandbox.muster(&["exec", "web-1", "--", "rm", "/usr/local/bin/sync"]).success();
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(upgraded(&sandbox), [true, true]);
+    assert_has_its_data(&sandbox);
+}
