@@ -14,7 +14,6 @@ use muster_console::output::events::tone;
 use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
 use muster_operations::inspect::status::{ClusterStatus, status};
-use muster_operations::upgrade;
 use muster_types::{KeptItem, NodeName, Phase, ResourceKind, fold, fold_names};
 use schemars::JsonSchema;
 use serde::Serialize;

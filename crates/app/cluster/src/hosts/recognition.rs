@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_app::report::Report;
 use muster_engine::compile::{Compiled, ListedHost};
 use muster_engine::{AgentLinks as _, LinkError};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};

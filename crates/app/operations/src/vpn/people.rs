@@ -1,12 +1,10 @@
 //! Adds, lists and removes the profiles with which people connect to a hub.
 
-use muster_api::rotation::TRUSTED;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_engine::AgentLinks as _;
 use muster_engine::vpn::{Network, Person};
 use muster_types::{NodeName, Timestamp, fold_names};
 use muster_wireguard::{PrivateKey, Profile, PublicKey};

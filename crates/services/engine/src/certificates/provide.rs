@@ -38,7 +38,7 @@ pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     update.await.map(drop).map_err(|error| {
         let hint = match &error {
             CertificateError::Ca(error) => error.hint(),
-            _ => "run `muster up` again".to_owned(),
+            CertificateError::Link(_) => "run `muster up` again".to_owned(),
         };
         Fault::new(format!("its certificates were not installed: {}", chain(&error)), hint).into()
     })

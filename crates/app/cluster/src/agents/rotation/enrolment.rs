@@ -7,7 +7,7 @@ use muster_api::rotation::{GossipKeyUse, TRUSTED};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::certificates::Occasion;
-use muster_engine::{AgentLink, AgentLinks as _, LinkError, TransportLinks, endings};
+use muster_engine::{AgentLink, AgentLinks as _, LinkError, TransportLinks};
 use muster_pki::Authority;
 use muster_store::NodeRecord;
 use muster_types::{NodeName, SignedDuration, Timestamp};

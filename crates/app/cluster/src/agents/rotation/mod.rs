@@ -13,7 +13,7 @@ use std::sync::Arc;
 use muster_api::rotation::{GossipKeyUse, TRUSTED};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_engine::{AgentLink, Engine, LinkError, endings};
+use muster_engine::{AgentLink, Engine, LinkError};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, fold_names};
 
