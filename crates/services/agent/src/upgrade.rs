@@ -19,7 +19,8 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(90);
 /// The new agent has been started. The file has the reason if the agent has then failed.
 const STARTED: &str = "started";
 /// Puts back the files that migrations have rewritten.
-const TAKE_BACK_MIGRATIONS: &str = "if [ -d before-migration ]; then cp -a before-migration/. . && sync && rm -r before-migration || exit 1; fi; rm -f migrated";
+const TAKE_BACK_MIGRATIONS: &str =
+    "[ ! -d before-migration ] || { cp -a before-migration/. . && rm -f migrated && sync && rm -r before-migration; }";
 
 /// The upgrade of this node, if one is unfinished.
 pub struct Upgrade {

@@ -83,10 +83,6 @@ impl Previews {
         self.0.get(node)?.as_ref().ok()
     }
 
-    pub(crate) fn has_old_agent(&self, node: &NodeName) -> bool {
-        matches!(self.0.get(node), Some(Err(error)) if error.is_refused("not_found"))
-    }
-
     /// Messages with their hints. `None` if the node has not checked the document.
     pub(crate) fn refusals(&self, node: &NodeName) -> Option<Vec<(String, &str)>> {
         match self.0.get(node)? {
