@@ -27,7 +27,6 @@ export MUSTER_SSH_CONFIG="$PWD/ssh_config"
 
 cat >cluster.yaml <<END
 cluster: lab
-edition: 2027
 vars: { users: [{ name: student, uid: 2001, ssh_authorized_keys: ["$(cat key.pub)"] }] }
 groups:
   head: { recipe: [slurm/head, slurm/compute, monitoring/server, monitoring/node, baseline], hosts: [runner] }

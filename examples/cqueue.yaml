@@ -5,7 +5,6 @@
 #   muster scale cqueue worker=4
 #   muster down cqueue
 cluster: cqueue
-edition: 2027
 local: { uplink: true } # for the registries of images
 groups:
   master:

@@ -1,6 +1,5 @@
 # A head on a host of your own, and workers on EC2 that exist only while tasks are queued.
 cluster: hybrid
-edition: 2027
 ec2:
   subnet: subnet-0a1b2c3d # routed to your network
   trust: [10.0.0.0/8] # your network

@@ -1,6 +1,5 @@
 # A store and two workers that need it: limits, files, commands and health checks.
 cluster: limits
-edition: 2027
 vars:
   workdir: /srv/work
 

@@ -4,7 +4,6 @@
 #   muster exec -c quickstart '*' -- cat /etc/hello
 #   muster down quickstart
 cluster: quickstart
-edition: 2027
 groups:
   web:
     recipe: hello # built in; a folder `recipes/hello` beside this file would win

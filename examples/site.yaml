@@ -2,7 +2,6 @@
 # To add a node, change `count` of `worker` or `jobs`: exports, logins, certificates, scrape targets and alerts follow.
 # docs/guides/site.md shows how to use it. It needs a CA: `muster ca create site`.
 cluster: site
-edition: 2027
 
 vars:
   proxy/ca: site

@@ -1,6 +1,5 @@
 # Slurm for a research group: docs/guides/slurm-production.md. `muster serve` creates and removes the nodes of `burst`.
 cluster: lab
-edition: 2027
 vars:
   production: true
   mpi: true

@@ -5,7 +5,6 @@
 #   muster scale slurm compute=4
 #   muster down slurm
 cluster: slurm
-edition: 2027
 vars:
   users: # the same account on every node, and in Slurm's accounting
     - { name: student, uid: 2001 }

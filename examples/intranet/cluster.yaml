@@ -3,7 +3,6 @@
 # software.yaml says where the application and the vendor's software come from, and vendor.asc is the vendor's key. To try
 # the example, let publish.sh write these two and database-password.
 cluster: intranet
-edition: 2027
 include: [software.yaml]
 
 secrets:

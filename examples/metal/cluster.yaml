@@ -1,7 +1,6 @@
 # Slurm on two blank servers: the head gets its system on a disk, and the compute node runs from memory.
 # `rehearse.sh` runs this file on virtual machines.
 cluster: rack
-edition: 2027
 provider: metal
 metal:
   interface: boot0

@@ -52,7 +52,7 @@ vars:
       keys:
         port: { type: number, min: 1, max: 65535 }
         from: { type: list, items: *network, help: "if it is empty, only the nodes and `trusted_networks`" }
-  close_internal_ports: { type: bool, default: false, edition_default: true, help: whether only the nodes reach the ports that recipes and services use among themselves }
+  close_internal_ports: { type: bool, default: true, help: whether only the nodes reach the ports that recipes and services use among themselves }
   trusted_networks: { type: list, default: [], items: *network, help: "networks that may reach every port, as the nodes of the cluster do" }
   firewall_rules: { type: list, default: [], items: { type: text }, help: rules of nftables that come before the recipe's }
   time: { type: bool, default: true, help: whether chrony keeps the time }

@@ -8,7 +8,7 @@ systems:
 
 vars:
   mount_point: { type: text, default: /shared, pattern: "(/[A-Za-z0-9._-]+)+", help: where servers and clients see the folder }
-  acl: { type: bool, default: false, edition_default: true, help: whether files can have POSIX ACLs }
+  acl: { type: bool, default: true, help: whether files can have POSIX ACLs }
 
 secrets:
   ca: { as: ca, help: servers and clients authenticate each other with its certificates }

@@ -69,7 +69,7 @@ roles:
         command: systemctl disable --now prometheus-node-exporter
     health:
       urls: ["http://localhost:9090/-/ready"]
-      # A node that version 0.3 has configured lacks the script.
+      # The check also runs before a configuration has brought the script.
       command: test ! -e /usr/local/sbin/prometheus-rules || /usr/local/sbin/prometheus-rules verify
       timeout: 2m
 
@@ -118,7 +118,7 @@ roles:
       /etc/default/prometheus-alertmanager: { template: alertmanager.default.j2 }
       /etc/prometheus/alertmanager.yml:
         { template: alertmanager.yml.j2, mode: "0640", owner: "root:prometheus", needed_by_data: false, validate: 'amtool check-config "$MUSTER_FILE"' }
-      # Outside the feature, so that a removed URL also leaves a node without the edition.
+      # Outside the feature, so that a removed URL also leaves a node with `prune: false`.
       /etc/prometheus/webhooks: { template: webhooks.j2, mode: "0640", owner: "root:prometheus", needed_by_data: false }
     features:
       webhooks:

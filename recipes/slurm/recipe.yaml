@@ -63,22 +63,19 @@ systems:
 vars:
   production:
     type: bool
-    default: false
-    edition_default: true
-    help: "whether memory and GPUs are scheduled, jobs confined, and priorities set by fair share; on with the edition"
+    default: true
+    help: "whether memory and GPUs are scheduled, jobs confined, and priorities set by fair share"
     irreversible: Slurm counts cores differently, and going back can abort jobs
   homes:
     type: text
-    default: local
-    edition_default: shared
+    default: shared
     choices: [local, shared]
-    help: "`shared`, the default with the edition, adds /home to the shared folders"
+    help: "`shared` adds /home to the shared folders, unless the hosts get it from a server already"
   node_names:
     type: text
-    default: cluster
-    edition_default: hosts
+    default: hosts
     choices: [cluster, hosts]
-    help: "with `hosts`, the default with the edition, hosts that join keep their own names in Slurm, and jobs can resolve all names"
+    help: "with `hosts`, hosts that join keep their own names in Slurm, and jobs can resolve all names"
   existing_cluster:
     type: text
     default: ""
@@ -259,7 +256,7 @@ vars:
   extra_conf: { type: text, default: "", help: lines to append to slurm.conf }
 
 let:
-  # For features that every node has. The files outside of features identify nodes that version 0.2 has configured.
+  # For features that every node has. The files outside of features tell that a node has had the recipe.
   always: true
   # The node's name in Slurm.
   name: "{{ surveyed('name') or node.name }}"
@@ -288,7 +285,10 @@ let:
   # Containers cannot mount, unless they are given FUSE.
   adds_homes: "{{ let.wants_homes and provider != 'docker' }}"
   shares_homes: "{{ let.lists_homes or let.adds_homes }}"
-  folders: "{{ ([{'path': '/home', 'from': '', 'mode': '0755', 'options': ''}] if let.adds_homes else []) + vars.shared }}"
+  has_folders: "{{ let.adds_homes or vars.shared | length > 0 }}"
+  # The source `host` stands for a /home that the hosts mount themselves.
+  home_folder: "{{ {'path': '/home', 'from': 'host' if surveyed('homes') == 'host' else '', 'mode': '0755', 'options': ''} }}"
+  folders: "{{ ([let.home_folder] if let.adds_homes else []) + vars.shared }}"
   own_folders: "{{ let.folders | rejectattr('from') | map(attribute='path') | list }}"
   has_kernel: "{{ provider not in ['local', 'docker'] }}"
   protocol: "{{ vars.shared_protocol if vars.shared_protocol != 'auto' else surveyed('protocol') or ('nfs' if let.has_kernel else 'sftp') }}"
@@ -299,7 +299,7 @@ let:
   has_quotas: "{{ vars.home_quota != '' or vars.users | selectattr('quota') | rejectattr('quota', 'eq', 'none') | list | length > 0 }}"
   limits_logins: "{{ vars.login_limits or vars.hide_gpus }}"
   cleaned_folders: "{{ vars.shared | selectattr('clean_after') | list }}"
-  check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
+  check_folders: "{{ ' && slurm-shares check' if let.has_folders else '' }}"
 
   further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
   shell: "{{ ['shell=', 'default_shell=/bin/bash'] if provider == 'ssh' else ['shell=/bin/bash'] }}"
@@ -468,7 +468,7 @@ features:
         command: "[ ! -e /usr/local/lib/slurm/host.sh ] || { . /usr/local/lib/slurm/host.sh && sshd_apply reload; }"
 
   shares:
-    when: folders
+    when: has_folders
     packages:
       "{{ (system.sftp if let.protocol == 'sftp' else []) + (system.nfs_client if let.has_kernel else [])
       + (system.nfs_server if let.serves_nfs else []) + (['openssh-server'] if let.is_server and provider == 'docker' else []) }}"

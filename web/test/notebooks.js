@@ -32,7 +32,7 @@ function up() {
     head: { recipe: ["slurm/head", "jupyterhub/hub"], image: "debian-12" },
     compute: { recipe: ["slurm/compute", "jupyterhub/compute"], image: "debian-12" },
   };
-  const file = { cluster: "lab", edition: 2027, vars: { ...vars, users: Object.values(users) }, groups };
+  const file = { cluster: "lab", vars: { ...vars, users: Object.values(users) }, groups };
   write("cluster.yaml", JSON.stringify(file));
   return muster("up", "--yes");
 }

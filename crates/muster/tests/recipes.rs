@@ -177,7 +177,6 @@ mod cluster_files {
     fn a_first_file_is_written_once_and_is_right() {
         let sandbox = new_sandbox();
         sandbox.muster(&["init", "--name", "first", "--count", "2"]).success();
-        assert!(fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap().contains("\nedition: 2027 "));
         let text = fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap();
         assert!(text.contains("cluster: first\n") && text.contains("count: 2 #"), "{text}");
         assert!(sandbox.muster(&["validate"]).success().stdout.contains("describes 2 nodes"));

@@ -77,6 +77,7 @@ vars:
     - {{ name: student, uid: 2001 }}
     - {{ name: tutor, uid: 2002, account: physics, admin: true }}
 {vars}
+  production: false
 groups:
   head: {{ recipe: slurm/head, image: debian-12, size: {{ memory: 768M }} }}
   compute:

@@ -38,6 +38,6 @@ if [ -e "$limits_before_restore" ]; then
   exit 1
 fi
 
-# While an update from version 0.3 is under way, its sshd and SSSD admit users only if they find their line here.
-# {{ "In use: ldap" if surveyed("has_old_nodes") and vars.ldap }}
-# {{ "In use: shared" if surveyed("has_old_nodes") and let.lists_homes }}
+# Until a node has the library, its settings of sshd and SSSD admit users only if they find their line here.
+# {{ "In use: ldap" if surveyed("lacks_library") and vars.ldap }}
+# {{ "In use: shared" if surveyed("lacks_library") and let.lists_homes }}

@@ -32,6 +32,10 @@ mounted_homes() { awk '$5 ~ "^/home/[^/]+$" { print substr($5, 7) }' /proc/self/
 is_empty() { [ ! -e "$1" ] || { [ -d "$1" ] && [ -z "$(ls -A "$1")" ]; }; }
 is_served() { [ "$is_server" = yes ] && [ "$1" = - ]; }
 target_of() { if [ "$1" = /home ]; then echo $homes; else echo "$1"; fi; }
+# For the source `host`: whether /home comes from a server, or this host is that server.
+has_shared_home() {
+  [ "$(findmnt -rno TARGET -T /home | tail -n 1)" = /home ] || grep -qsE '^/home[[:space:]]' /var/lib/nfs/etab
+}
 record_of() { echo "$run/mounted/$(echo "$1" | tr / :)"; }
 
 # update FILE: replaces it by the input. Succeeds if that has changed it.
@@ -197,7 +201,7 @@ selinux_settings() {
   echo "$folders" | while read -r path source _; do
     if is_served "$source"; then
       [ "$protocol" != sftp ] || echo 2051 ssh_chroot_rw_homedirs
-    elif [ "$path" = /home ]; then
+    elif [ "$path" = /home ] && [ "$source" != host ]; then
       if [ "$source$protocol" = -sftp ]; then echo use_fusefs_home_dirs; else echo use_nfs_home_dirs; fi
     fi
   done
@@ -237,6 +241,10 @@ apply() (
         if [ "$path$is_head" = /homeyes ]; then create_homes /home; fi
         continue
       fi
+      if [ "$source" = host ]; then
+        if [ "$is_head" = yes ] && has_shared_home && timeout -s KILL 5 stat -f /home > /dev/null; then create_homes /home; fi
+        continue
+      fi
       if [ ! -e "$(record_of "$path")" ]; then
         (attach "$path" "$source" "$options") < /dev/null || { status=1; continue; }
         echo "$path $source $mode $options $machine" > "$(record_of "$path")"
@@ -255,6 +263,11 @@ check() {
   echo "$folders" | while read -r path source _; do
     case ${1:-$path}/ in "$path"/*) ;; *) continue ;; esac
     if is_served "$source"; then continue; fi
+    if [ "$source" = host ]; then
+      has_shared_home || fail "/home is not mounted from its server"
+      timeout -s KILL 20 stat -f /home > /dev/null 2>&1 || fail "the server of /home does not answer"
+      continue
+    fi
     if [ ! -e "$(record_of "$path")" ] || ! is_mounted "$(target_of "$path")"; then fail "the shared folder $path is not mounted"; fi
     timeout -s KILL 20 stat -f "$(target_of "$path")" > /dev/null 2>&1 || fail "the server of the shared folder $path does not answer"
   done
@@ -264,6 +277,7 @@ wait_for_mounts() {
   load
   for _ in $(seq 120); do
     missing=$(echo "$folders" | while read -r path source _; do
+      if [ "$source" = host ]; then has_shared_home || echo "$path"; continue; fi
       is_served "$source" || [ -e "$(record_of "$path")" ] || echo "$path"
     done | xargs)
     # The homes are mounted before the lock is released.

@@ -353,7 +353,7 @@ finish-restore)
   ;;
 prepare) prepare ;;
 keep-partitions) keep_partitions ;;
-# A unit file of version 0.3 may still call it.
+# A drop-in that an earlier configuration has left may call it. `prepare` does its work.
 check) ;;
 *) echo "usage: slurm-state save > FILE | restore < FILE | restore-accounting < FILE" >&2; exit 2 ;;
 esac

@@ -124,7 +124,7 @@ changed_nodes() {
 # Prints the nodes that leave Slurm, and that nothing drains: they lose their role, or their whole group leaves the file.
 undrained_nodes() {
   [ -e "$new/nodes" ] || return 0
-  # Version 0.3 has only slurm.conf.
+  # Without that list, the names in slurm.conf tell the groups.
   { cat "$old/nodes" 2> /dev/null || sed -n 's/^NodeName=\(\([^ ]*\)-[0-9]*\) .*/node \1 \1 \2/p' "$old/slurm.conf"; } | awk '
     NR == FNR { has[$1 " " $2] = 1; next }
     $1 == "node" && !has["node " $2] && (has["moved " $3] || !has["drains " $4]) { print $2 }' "$new/nodes" -
@@ -158,7 +158,7 @@ check_settings() {
 
 # Prints how each folder is mounted.
 mounts_of() {
-  [ ! -e "$1" ] || awk '/^(protocol|is_server)=/ { own = own $0 } /^\// { print $1, $2, $4, ($2 == "-" ? own : "") }' "$1"
+  [ ! -e "$1" ] || awk '/^(protocol|is_server)=/ { own = own $0 } /^\// && $2 != "host" { print $1, $2, $4, ($2 == "-" ? own : "") }' "$1"
 }
 
 check_folders() {

@@ -59,7 +59,7 @@ has_own_keys() {
 
 check_homes() {
   if findmnt -rno FSTYPE -T /home | grep -qE '^(nfs|autofs|cifs|ceph|lustre|gpfs|beegfs|fuse)'; then
-    echo "refuse: /home already comes from a server; set \`homes: local\`, and do not list it under \`shared\`"
+    echo "refuse: /home already comes from a server, which the shared homes would hide; unmount it, or set \`homes: local\` and do not list it under \`shared\`"
     return
   fi
   [ "$1" = client ] || return 0
@@ -75,7 +75,7 @@ check_folders() (
   # shellcheck source=/dev/null
   . "$new/shares"
   echo "$folders" | while read -r path source _; do
-    [ -n "$path" ] || continue
+    if [ -z "$path" ] || [ "$source" = host ]; then continue; fi
     side=client
     if [ "$is_server$source" = yes- ]; then side=server; fi
     if [ -e "/run/slurm-shares/mounted/$(echo "$path" | tr / :)" ]; then

@@ -10,7 +10,7 @@ export LC_ALL=C
 
 echo "host $(uname -n | cut -d . -f 1)"
 sed -n 's/^SLURMD_OPTIONS="--conf-server .* -N \([^ "]*\).*/name \1/p' /etc/default/slurmd 2> /dev/null || true
-if [ -e /usr/local/sbin/slurm-check ] && [ ! -e /usr/local/lib/slurm/read.sh ]; then echo "is_old yes"; fi
+if [ -e /usr/local/sbin/slurm-check ] && [ ! -e /usr/local/lib/slurm/read.sh ]; then echo "lacks_library yes"; fi
 if [ -e /etc/slurm/slurm.conf ]; then echo "has_conf yes"; fi
 if grep -qsx has_foreign_conf=yes /etc/slurm/settings; then echo "had_foreign_conf yes"; fi
 
@@ -29,6 +29,10 @@ echo "firewall ${host_firewall?}"
 if ! systemd-detect-virt --container --quiet && { grep -qw nfsd /proc/filesystems || modprobe --dry-run --quiet nfsd; }; then
   echo "serves_nfs yes"
 fi
+
+if findmnt -rno FSTYPE -T /home | grep -qE '^(nfs|autofs|cifs|ceph|lustre|gpfs|beegfs|fuse)'; then echo "mounts_home yes"; fi
+if grep -qsE '^/home[[:space:]]' /var/lib/nfs/etab; then echo "exports_home yes"; fi
+sed -n -e 's|^/home host .*|homes host|p' -e 's|^/home - .*|homes cluster|p' /etc/slurm/shares 2> /dev/null || true
 
 for user in $users; do
   if entry=$(getent passwd "$user"); then
@@ -58,7 +62,7 @@ echo "jobs $(jobs_on_this_node | xargs)"
 if saved=$(release_of_state "$(setting StateSaveLocation < /etc/slurm/slurm.conf)"); then echo "state $saved"; fi
 
 systemctl is-active --quiet slurmctld || exit 0
-# The library of version 0.4 lacks this function.
+# The installed library may lack this function.
 if command -v with_reachable_head > /dev/null && work=$(mktemp -d -p /run); then
   trap 'rm -r "$work"' EXIT
   export SLURM_CONF="$work/slurm.conf"

@@ -6,22 +6,16 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::{ReadOptions, folder};
 use muster_engine::compile::{Compiled, Source};
-use muster_spec::LATEST_EDITION;
 
 /// The line for files whose groups have `hosts`.
 pub const NAMES_AFTER_HOSTS: &str = "node_names: hosts # nodes have the names of their hosts\n";
 
-/// The text of a cluster file with the latest edition.
+/// The text of a cluster file that has not been written yet.
 pub struct NewFile(String);
 
 impl NewFile {
-    /// `text` has a line that begins with `cluster:`; the edition follows it.
     pub fn new(text: &str) -> Self {
-        let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
-        let name = lines.iter().position(|line| line.starts_with("cluster:")).expect("a cluster has a name");
-        let edition = format!("edition: {LATEST_EDITION} # what you remove from this file is removed from the nodes\n");
-        lines.insert(name + 1, &edition);
-        Self(lines.concat())
+        Self(text.to_owned())
     }
 
     pub fn text(&self) -> &str {

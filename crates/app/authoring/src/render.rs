@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use muster_api::NodeFacts;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::file::read::ReadOptions;
+use muster_cluster::file::read::{ReadOptions, source};
 use muster_cluster::file::secrets;
 use muster_cluster::hosts::names::HostNames;
 use muster_engine::compile::{Compiled, Member, Members, RenderFault, Rendered};
@@ -29,7 +29,9 @@ pub struct RenderRequest {
 
 /// In the order of the file.
 pub async fn render(request: &RenderRequest, context: &Context) -> Result<Vec<(NodeName, Rendered)>, Failure> {
-    let mut compiled = context.compile_to_read(request.file.as_deref(), &request.reading)?;
+    let file = request.file.as_deref();
+    let reading = context.with_kept_defaults(&source(file, context.reach.as_ref())?, &request.reading)?;
+    let mut compiled = context.compile_to_read(file, &reading)?;
     give_secrets(request.show_secrets, &mut compiled, context)?;
     context.set_commands(&mut compiled, None)?;
     let record = if context.has_state() { context.store()?.cluster(&compiled.spec.name.value).await? } else { None };

@@ -56,7 +56,7 @@ type ClusterVersion = (Revision, Option<Revision>);
 
 /// A cluster, with its groups that have workers.
 struct WorkingCluster {
-    edition: ClusterVersion,
+    version: ClusterVersion,
     /// When to read the files again.
     until: Instant,
     /// `None`: the file cannot be read at the moment, so no worker is stopped.
@@ -128,15 +128,15 @@ async fn update_clusters(
     let clusters = store.clusters().await?;
     working_clusters.retain(|name, _| clusters.iter().any(|cluster| cluster.name == *name && !cluster.removing));
     for record in clusters.iter().filter(|cluster| !cluster.removing) {
-        let edition = (record.revision, saved_files::kept_at(&record.name, context));
-        // An outage of a shared database must not look like a new edition, which would disconnect the workers.
-        if edition.1.is_none() {
+        let version = (record.revision, saved_files::kept_at(&record.name, context));
+        // An outage of a shared database must not look like a new version, which would disconnect the workers.
+        if version.1.is_none() {
             store.cluster(&record.name).await?;
         }
         let known = working_clusters.get(&record.name);
-        if known.is_none_or(|known| known.edition != edition || known.until < Instant::now()) {
+        if known.is_none_or(|known| known.version != version || known.until < Instant::now()) {
             // Existing connections of workers are kept.
-            working_clusters.insert(record.name.clone(), WorkingCluster::new(record, edition, context).await);
+            working_clusters.insert(record.name.clone(), WorkingCluster::new(record, version, context).await);
         }
         if let Some(working_cluster) = working_clusters.get_mut(&record.name)
             && let Err(failure) = working_cluster.update(record, &working, services).await
@@ -148,7 +148,7 @@ async fn update_clusters(
 }
 
 impl WorkingCluster {
-    async fn new(record: &ClusterRecord, edition: ClusterVersion, context: &Context) -> Self {
+    async fn new(record: &ClusterRecord, version: ClusterVersion, context: &Context) -> Self {
         let ((groups, way), holds) = match Self::find(record, context).await {
             Ok((groups, way)) => ((Some(groups), way), FRESH),
             Err(failure) => {
@@ -156,7 +156,7 @@ impl WorkingCluster {
                 ((None, None), RETRY_UNKNOWN)
             }
         };
-        Self { edition, until: Instant::now() + holds, groups, way, connections: Connections::new() }
+        Self { version, until: Instant::now() + holds, groups, way, connections: Connections::new() }
     }
 
     async fn find(record: &ClusterRecord, context: &Context) -> Result<(Groups, Option<ClusterAccess>), Failure> {

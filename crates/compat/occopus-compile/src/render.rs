@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_api::{Check, MysqlLogin};
 use muster_doc::{Diagnostic, Key, Node, Scalar, SourceMap, Span, Style, Tree, codes, emit};
-use muster_engine::compile::{ExternalChecks, NodeConfig, NodeRenderer, NodeRequest, RenderFault};
+use muster_engine::compile::{ExternalChecks, NodeConfig, NodeRenderer, NodeRequest, RenderFault, document_defaults};
 use muster_occopus::{
     Context, Contextualisation, Fault, HealthCheck, Implementation, Resolved, Target, resolve, resolve_health,
 };
@@ -138,7 +138,7 @@ fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Ve
     out.extend(commands.iter().map(|command| run_here(command, way)));
     let name = name.as_str();
     let mut checks: Vec<Check> = Vec::new();
-    let mut config = config(&context, name, kind, out);
+    let config = config(&context, name, kind, out);
     let user_data = match &context {
         Context::Container { env, command } => {
             let given = container::Given { env, command: command.as_ref(), node: name, group, way, is_container };
@@ -148,6 +148,7 @@ fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Ve
         Context::Nothing => Some(String::new()),
         _ => context.user_data(),
     };
+    let mut config = document_defaults(way.span).merged(&config);
     host_name(&mut config, name, way);
     NodeConfig {
         config,

@@ -7,7 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
-use muster_authoring::new_file::{NewFile, require_unused, write_new};
+use muster_authoring::new_file::{require_unused, write_new};
 use muster_cluster::file::read::{folder, source};
 use muster_console::context::CommandContext;
 use muster_doc::DiagnosticDocument;
@@ -77,19 +77,13 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
     let mut original = compiled(&source, definitions, args.provider.as_deref(), context)?;
     let (imported, found) = original.import(args.provider.as_deref(), !show);
     let warnings: Vec<_> = original.warnings.iter().cloned().chain(found.iter().cloned()).collect();
-    let Some(mut imported) = imported else {
+    let Some(imported) = imported else {
         return Err(Failure::Rejected { sources: original.sources, diagnostics: found });
     };
     if context.printer.is_text() && !warnings.is_empty() {
         context.printer.diagnostics(&warnings, &original.sources);
     }
-    // The edition only changes how later edits are applied, so the comparison does without it.
     let nodes = compare(&original, &imported, context)?;
-    // A cluster that already runs from the Occopus files is taken over without any change.
-    let exists = context.has_state() && !context.documents_of(&original.spec.name.value).is_empty()?;
-    if !exists {
-        NewFile::new(&imported.cluster).text().clone_into(&mut imported.cluster);
-    }
     if show && context.printer.is_text() {
         context.printer.data(&imported.cluster);
         return Ok(ExitStatus::DONE);
@@ -114,11 +108,6 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
         "{}: {nodes} {noun}, with the same order, configuration and checks as the original",
         original.spec.name.value
     ));
-    if exists {
-        context
-            .printer
-            .hint("the cluster exists, so the file has no edition; add `edition: 2027` after the first `up`");
-    }
     context.printer.hint(&format!("`muster plan {}` shows what `muster up` would do", args.output.display()));
     Ok(ExitStatus::DONE)
 }

@@ -11,11 +11,11 @@ mod ssh_keys;
 mod status;
 
 pub use catalog::{Catalog, Choice, Doubt, Identity, Record, RecordKind, Size, Snapshot};
-pub use messages::{Fault, ListedBackup, Message, Order, Preparation, RestoreOrder, RestoreStage};
+pub use messages::{ChosenBackup, Fault, ListedBackup, Message, Order, Preparation, RestoreOrder, RestoreStage};
 pub use node_settings::{
-    Access, CACHE_FOLDER, Definition, FORMER_DATA, INCOMPLETE, NodeSettings, PROGRAM, Repository, SERVER_ACCOUNT,
-    SERVER_PORT, SERVER_UNIT, SERVICE_UNIT, SETTINGS_FILE, STATE_FOLDER, Served, Server, Source, TIMER_UNIT,
-    UNIT_FOLDER, guard_name, is_own_file_or_unit,
+    Access, CACHE_FOLDER, Definition, FORMER_DATA, INCOMPLETE, KEPT_DEFAULTS_FILE, NodeSettings, PROGRAM, Repository,
+    SERVER_ACCOUNT, SERVER_PORT, SERVER_UNIT, SERVICE_UNIT, SETTINGS_FILE, STATE_FOLDER, Served, Server, Source,
+    TIMER_UNIT, UNIT_FOLDER, guard_name, is_own_file_or_unit,
 };
 pub use retention::Keep;
 pub use schedule::{Schedule, parse_time, shown_time};

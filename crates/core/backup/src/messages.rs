@@ -93,6 +93,8 @@ pub enum Message {
     },
     /// One that was made, listed, tested or restored.
     Backup(ListedBackup),
+    /// A restore has chosen this backup. It may still fail because other data has none.
+    Chosen(ChosenBackup),
     /// A part of a secret from a backup, in hexadecimal digits, since lines are short and known secrets are redacted.
     Secret {
         name: String,
@@ -105,6 +107,14 @@ pub enum Message {
         key: Option<String>,
         fault: Fault,
     },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChosenBackup {
+    pub time: Timestamp,
+    pub paths: BTreeSet<String>,
+    /// The values that its node had in place of the defaults of its recipes; `None` if they were not recorded.
+    pub kept_defaults: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

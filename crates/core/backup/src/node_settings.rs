@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{Keep, Schedule, short_digest};
 
 pub const SETTINGS_FILE: &str = "/etc/muster/backup.json";
+/// The values that the node's recipes have in place of their defaults, as JSON. Most nodes have none, and lack the file.
+pub const KEPT_DEFAULTS_FILE: &str = "/etc/muster/kept-defaults.json";
 /// The script that starts the node's program for backups.
 pub const PROGRAM: &str = "/usr/local/sbin/muster-backup";
 pub const UNIT_FOLDER: &str = "/etc/systemd/system/";

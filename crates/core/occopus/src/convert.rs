@@ -75,7 +75,6 @@ pub fn to_cluster(
         return (None, out);
     }
     let spec = cluster.map(|cluster| ClusterSpec {
-        defaults: muster_spec::Defaults::default(),
         name: Spanned { value: cluster, span: name.span },
         providers: Vec::new(),
         vars: infrastructure.variables.clone(),
@@ -85,7 +84,7 @@ pub fn to_cluster(
         groups,
         on: None,
         lifetime: Lifetime::default(),
-        confirm_undo: false,
+        confirm_undo: true,
         names_after_hosts: false,
     });
     (spec.map(|spec| Cluster { spec, origins }), out)

@@ -49,12 +49,6 @@ impl<'r> Function<'r> {
         Tree::map(vars.into_iter().filter_map(|(name, var)| Some((name, var.default.clone()?))), span)
     }
 
-    /// The same for a file with the edition.
-    pub fn edition_defaults(&self, span: Span) -> Tree {
-        let default = |var: &Var| var.edition_default.clone().or_else(|| var.default.clone());
-        Tree::map(self.vars().into_iter().filter_map(|(name, var)| Some((name, default(var)?))), span)
-    }
-
     /// Adds the defaults of omitted keys to the variables, so that templates get complete items.
     #[must_use]
     pub fn completed(&self, vars: &Tree) -> Tree {

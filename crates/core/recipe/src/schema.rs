@@ -16,8 +16,8 @@ pub struct Var {
     pub schema: Schema,
     /// `None`: the variable must be set.
     pub default: Option<Tree>,
-    /// Replaces `default` in files with the edition.
-    pub edition_default: Option<Tree>,
+    /// The recipe's `default` if it also has an `edition_default`, which takes its place. Clusters may still run with it.
+    pub replaced_default: Option<Tree>,
     pub help: String,
     /// Why reverting a change of its value could lose data.
     pub irreversible: Option<String>,

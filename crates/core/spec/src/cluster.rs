@@ -46,8 +46,8 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
             None
         }
     };
-    let defaults = edition::read(&mut map, out);
-    let confirm_undo = map.optional("confirm_undo", out).unwrap_or(defaults.confirm_undo);
+    edition::check(&mut map, out);
+    let confirm_undo = map.optional("confirm_undo", out).unwrap_or(true);
     let names_after_hosts = node_names::read(&mut map, out);
     let providers = values::providers(&mut map, context, out);
     let vars = values::vars(&mut map, out);
@@ -79,7 +79,6 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
     });
     Some(ClusterSpec {
         name: name?,
-        defaults,
         providers,
         vars,
         healing,

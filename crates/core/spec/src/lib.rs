@@ -21,7 +21,6 @@ mod variant;
 mod work;
 
 pub use cluster::{Context, read, read_with};
-pub use edition::{Defaults, LATEST as LATEST_EDITION};
 pub use health::read_health;
 pub use hosts::number_hosts;
 pub use model::{

@@ -19,7 +19,6 @@ pub const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterSpec {
-    pub defaults: crate::Defaults,
     pub name: Spanned<ClusterName>,
     /// In order of preference; empty if the file names none.
     pub providers: Vec<Spanned<String>>,
@@ -135,7 +134,7 @@ pub struct GroupSpec {
     /// Folders of the owner's machine that are mounted on the nodes.
     pub mounts: Vec<MountSpec>,
     pub on_failure: Spanned<OnFailure>,
-    /// `None`: as the edition says.
+    /// `None`: edits are rolled out with the default settings.
     pub rollout: Option<crate::RolloutSpec>,
     /// Whether its machines hold data, so that they are deleted only if the node is named. `None`: as in the recipe.
     pub keep: Option<bool>,

@@ -59,6 +59,6 @@ fn for_journal(message: &Message) -> Option<String> {
         Message::Failed { key, fault } => {
             Some(format!("{}: {fault}; {}", key.as_deref().unwrap_or("error"), fault.remedy))
         }
-        Message::Prepared { .. } | Message::Secret { .. } | Message::LoadHasBegun => None,
+        Message::Prepared { .. } | Message::Chosen(_) | Message::Secret { .. } | Message::LoadHasBegun => None,
     }
 }

@@ -128,6 +128,7 @@ async fn a_controller_that_is_cut_off_replaces_nothing() {
 }
 
 const SLURM: &str = "cluster: slurm
+vars: { production: false, homes: local }
 groups:
   head: { recipe: slurm/head, image: debian-12, size: { memory: 768M } }
   compute: { recipe: slurm/compute, image: debian-12, size: { memory: 256M }, count: ";

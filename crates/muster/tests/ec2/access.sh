@@ -27,7 +27,7 @@ create_hybrid_cluster() {
     done
     muster ca create lab
     echo of-the-database >password
-    describe 'vpn: { hub: gate }' "secrets: { database: 'file:password' }" 'groups:' '  gate: { provider: ec2 }' \
+    describe 'vpn: { hub: gate, fixed_address: false }' "secrets: { database: 'file:password' }" 'groups:' '  gate: { provider: ec2 }' \
         '  site: { hosts: [one, two], certificates: { login: { ca: lab, type: ssh, path: /etc/ssh/lab, reload: "pkill -HUP -o sshd" } } }'
     muster up --yes
     echo '  field: { provider: invited, count: 1 }' >>cluster.yaml
@@ -155,7 +155,7 @@ restart_hub() {
 }
 
 stop_and_start_hub() {
-    describe 'vpn: { hub: gate }' 'groups:' \
+    describe 'vpn: { hub: gate, fixed_address: false }' 'groups:' \
         '  gate: { provider: ec2, files: { /srv/at: "{{ node.site_address }} {{ node.public_address }} {{ node.tunnel_address }} {{ node.address }}" } }' \
         '  site: { hosts: [one] }'
     muster up --yes
@@ -164,7 +164,7 @@ stop_and_start_hub() {
     restart_hub
     expect 'early.*its hub has moved' muster vpn peer ls
 
-    sed -i 's/hub: gate/hub: gate, fixed_address: true/' cluster.yaml
+    sed -i 's/, fixed_address: false//' cluster.yaml
     expect 'a fixed public address' muster plan
     muster up --yes
     muster vpn peer add late >profile
@@ -173,13 +173,13 @@ stop_and_start_hub() {
     connect profile
     eventually '1 received' ping_from laptop $HUB
 
-    sed -i 's/, fixed_address: true//' cluster.yaml
+    sed -i 's/hub: gate/hub: gate, fixed_address: false/' cluster.yaml
     expect "$(endpoint_in profile) is released" muster plan
     muster up --yes
     eventually '1 received' ping_from one $HUB
     muster plan --detailed-exitcode
 
-    sed -i 's/hub: gate/hub: gate, fixed_address: true/' cluster.yaml
+    sed -i 's/, fixed_address: false//' cluster.yaml
     muster up --yes
     muster down --yes
 }

@@ -29,7 +29,7 @@ fn research_jobs_get_instances_and_leave_none() {
     machines.use_debian(&sandbox);
     let user = User::of(sandbox, machines);
     user.file(
-        "vars: { production: true, elastic: [{ group: compute, cpus: 2, memory_mb: 2048 }] }
+        "vars: { homes: local, elastic: [{ group: compute, cpus: 2, memory_mb: 2048 }] }
 groups:
   head: { recipe: slurm/head, image: debian-12, size: t3.small }
   compute: { recipe: slurm/compute, image: debian-12, size: t3.small, count: 0..2, scale: { by: slurm, idle: 3s } }",
@@ -48,7 +48,7 @@ fn from_an_empty_account_to_slurm_and_back() {
     machines.use_debian(&sandbox);
     let user = User::of(sandbox, machines);
     // These machines have no kernel of their own, and no packages for shared folders.
-    guide::run(&user.sandbox, &EC2.replace("edition: 2027\n", "edition: 2027\nvars: { homes: local }\n"));
+    guide::run(&user.sandbox, &EC2.replace("\ngroups:\n", "\nvars: { homes: local }\ngroups:\n"));
     user.assert_nothing_left();
 
     // Also on a built image, cloud-init runs the user data, and the modules that are left to it.

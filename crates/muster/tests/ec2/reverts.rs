@@ -7,7 +7,7 @@ fn open_ports_follow_the_version_that_the_node_has() {
     let user = User::with_image();
     let file = |open: &str, command: &str| {
         let groups = format!("{{ web: {{ cloud_init: {{ runcmd: [{command}] }} }} }}");
-        user.file(&format!("edition: 2027\nec2: {{ open: {{ {open} }} }}\ngroups: {groups}"));
+        user.file(&format!("ec2: {{ open: {{ {open} }} }}\ngroups: {groups}"));
     };
     file("443: 192.0.2.0/24, 25: 192.0.2.0/24", "");
     user.muster("up --yes").success();

@@ -16,13 +16,12 @@ pub(crate) fn random(seed: u64) -> Sequence {
         5..9 => Machines::Hosts,
         _ => Machines::Systemd,
     };
-    let sequence = random_on(machines, dice);
-    if seed.is_multiple_of(2) { with_edition(sequence) } else { sequence }
+    random_on(machines, dice)
 }
 
-/// Always with the edition: what real software adds shows in reverts and removals.
+/// What real software adds shows in reverts and removals.
 pub(crate) fn random_on_used_hosts(seed: u64) -> Sequence {
-    with_edition(random_on(Machines::Used, Dice::new(seed)))
+    random_on(Machines::Used, Dice::new(seed))
 }
 
 fn random_on(machines: Machines, dice: Dice) -> Sequence {
@@ -46,11 +45,6 @@ fn random_on(machines: Machines, dice: Dice) -> Sequence {
         generator.add(Action::Expire.into());
     }
     Sequence { machines, controller, steps: generator.steps }
-}
-
-pub(crate) fn with_edition(mut sequence: Sequence) -> Sequence {
-    sequence.steps[0].edits.insert(0, Edit { setting: "edition".to_owned(), value: 1 });
-    sequence
 }
 
 /// Gives all settings of a feature each of their values in turn, then removes the options, and then the parts.

@@ -137,10 +137,18 @@ impl Settings {
         self.0.get(setting).copied().unwrap_or(0)
     }
 
+    /// Whether the first group undoes what leaves the file.
+    pub(crate) fn prunes(&self) -> bool {
+        match self.value("prune") {
+            0 => true,
+            chosen => values_of("prune")[chosen - 1] != false,
+        }
+    }
+
     /// Whether edits of the first group are rolled out.
     pub(crate) fn rolls_out(&self) -> bool {
         match self.value("rollout") {
-            0 => self.value("edition") > 0,
+            0 => true,
             chosen => values_of("rollout")[chosen - 1] != false,
         }
     }

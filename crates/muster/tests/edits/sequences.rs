@@ -10,21 +10,21 @@ use crate::sequence::Sequence;
 const REPAIRED: &[&str] = &[
     "sandbox: up store=1 team=2; up store=0 team=0",
     "sandbox: up app=1; expire",
-    "hosts: up edition=1 runcmd=1; up runcmd=0",
-    "sandbox: up edition=1 bob=1; fail:command bob=0 runcmd=1 job=1; back",
+    "hosts: up runcmd=1; up runcmd=0",
+    "sandbox: up bob=1; fail:command bob=0 runcmd=1 job=1; back",
     "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
     "sandbox: up store=1 cleanup=1 bob=1; up cleanup=0 bob=0",
     "sandbox: up job=1 scratch=1 below-mount=1; hand:job.edit; reboot; fail:boot; back",
     "sandbox: up bob.plain_text_passwd=1; hand:bob.delete; up",
-    "hosts: up edition=1 anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
+    "hosts: up anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
      up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",
-    "sandbox: up edition=1 certificate=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
-    "sandbox: up edition=1 bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
+    "sandbox: up certificate=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
+    "sandbox: up bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
     "sandbox+controller: up bootcmd=1 worker=1; off bootcmd=2",
-    "sandbox: up edition=1 second-group=1 gossip.port=1; fail:command gossip.port=2; up",
-    "sandbox: up edition=1; up bootcmd=2; up; fail:check bootcmd=1 bootcmd.rerun=1",
-    "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
-    "used: up edition=1 wiki=1 trust=1 tool=1; fail:tool; up wiki=0 trust=0 tool=0",
+    "sandbox: up second-group=1 gossip.port=1; fail:command gossip.port=2; up",
+    "sandbox: up; up bootcmd=2; up; fail:check bootcmd=1 bootcmd.rerun=1",
+    "systemd: up daemon=1; hand:daemon.disable; up; up daemon=0",
+    "used: up wiki=1 trust=1 tool=1; fail:tool; up wiki=0 trust=0 tool=0",
     "sandbox: up folder.owner=1; up folder=0; up folder=1",
 ];
 
@@ -36,19 +36,19 @@ fn repaired_failures_stay_away_and_known_ones_show() {
 
 /// Sequences that edit what only a new account, file or folder would get in full, and that repair changes by hand.
 const LASTING_EFFECTS: &[&str] = &[
-    "used: up edition=1; fail:tuning; back",
-    "used: up edition=1 wiki=1; fail:check trust=1",
+    "used: up; fail:tuning; back",
+    "used: up wiki=1; fail:check trust=1",
     "sandbox: up robot.passwd=1 numbered.uid=1; up robot.passwd=2 robot.system=1 numbered.uid=0; up robot.passwd=0",
     "sandbox: up bob.plain_text_passwd=1 chpasswd=1 default-keys=1; up bob.plain_text_passwd=0 chpasswd=0 default-keys=0",
     "hosts: up bob=1 anna.shell=1 runcmd=1; up runcmd=2 bob=0 anna.shell=0",
     "sandbox: up system.hostname=1 job.owner=2; up system.preserve_hostname=2 job.owner=1",
     "hosts: up reload=1 runcmd.rerun=1 anna.shell=1; up reload=0 runcmd=0 anna=0; up anna=1",
     "sandbox: up anna=1; up anna.primary_group=2; hand:anna.delete; up anna=0",
-    "sandbox: up edition=1 bob=1 bob.groups=1 bob.plain_text_passwd=2; hand:bob.delete; fail:command bob=0; up",
-    "sandbox: up edition=1 bob=1; hand:bob.delete; fail:boot bob=2; up",
+    "sandbox: up bob=1 bob.groups=1 bob.plain_text_passwd=2; hand:bob.delete; fail:command bob=0; up",
+    "sandbox: up bob=1; hand:bob.delete; fail:boot bob=2; up",
     "sandbox: up anna=1 anna.expiredate=2 reload=1 watched=2; fail:check anna.expiredate=0; back; fail:check group=1",
     "sandbox: up below-mount=1 moved-mount=1 scratch=1; up below-mount=0 moved-mount=0; reboot",
-    "sandbox: up edition=1 below-mount=1 scratch=1; up scratch=0; reboot; up",
+    "sandbox: up below-mount=1 scratch=1; up scratch=0; reboot; up",
     "sandbox: up anna=1 anna.homedir=1 bob=1; hand:anna.delete; up anna.homedir=0; back",
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
@@ -72,8 +72,7 @@ const LASTING_EFFECTS: &[&str] = &[
 #[test]
 #[ignore = "soak recipe-edits"]
 fn lasting_effects_are_undone_or_listed() {
-    let plain = LASTING_EFFECTS.iter().copied().map(Sequence::parse);
-    let sequences: Vec<Sequence> = plain.clone().chain(plain.map(generate::with_edition)).collect();
+    let sequences: Vec<Sequence> = LASTING_EFFECTS.iter().copied().map(Sequence::parse).collect();
     assert_all_known(&run_all(|number| sequences.get(number).cloned()));
 }
 
@@ -81,10 +80,10 @@ fn lasting_effects_are_undone_or_listed() {
 #[ignore = "soak recipe-edits"]
 fn slow_repaired_failures_stay_away_and_known_ones_show() {
     let sequences = [
-        "used: up edition=1 shop=1; fail:shop",
+        "used: up shop=1; fail:shop",
         "hosts+controller: up bob=1; off bob=2",
         "hosts: up app.balancer=1 app.secrets=1; up app.balancer=0 token=2; up app=0",
-        "hosts: up edition=1 app.balancer=1; up app.balancer=2; up app=0; up app.balancer=1",
+        "hosts: up app.balancer=1; up app.balancer=2; up app=0; up app.balancer=1",
         "hosts: up app.balancer=2; reboot; up",
         "hosts: up resource=1; off resource=0; up",
         "hosts: up certificate=1 trusted-certificate=1; up certificate=0 trusted-certificate=0",
@@ -118,7 +117,6 @@ fn set_change_and_remove_every_setting(letters: &impl std::ops::RangeBounds<char
     for (name, feature) in FEATURES.iter().filter(|(name, _)| name.starts_with(|first| letters.contains(&first))) {
         if chosen.as_ref().is_none_or(|names| names.split(',').any(|chosen| chosen == name)) {
             sequences.extend(feature.machines.iter().map(|machines| generate::systematic(feature, *machines)));
-            sequences.push(generate::with_edition(generate::systematic(feature, *feature.machines.last().unwrap())));
         }
     }
     assert!(!sequences.is_empty(), "MUSTER_EDITS_FEATURES names no feature of this part");

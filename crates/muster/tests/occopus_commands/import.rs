@@ -24,10 +24,9 @@ fn a_set_becomes_a_cluster_file_that_asks_for_the_same() {
         nodes.map(|node| (node["name"].to_string(), node["document"].to_string())).collect::<Vec<_>>()
     };
     let infra = format!("{from}/infra-slurm-cluster.yaml");
-    let text = fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap();
-    assert!(text.contains("\nedition: 2027 "), "{text}");
-    sandbox.write("without-edition.yaml", &text.replace("\nedition: 2027 ", "\n"));
-    assert_eq!(documents("without-edition.yaml", &[]), documents(&infra, &["--provider", "local"]));
+    let original = documents(&infra, &["--provider", "local"]);
+    assert_eq!(documents("cluster.yaml", &[]), original);
+    assert!(original.iter().all(|(_, document)| document.contains("prune: true")), "{original:?}");
     // Existing files are not overwritten.
     let refused = sandbox.muster(&["import", "occopus", &from, "--provider", "local"]).exits(64);
     assert!(refused.stderr.contains("already exists") && refused.stderr.contains("-o FILE"), "{refused}");

@@ -41,7 +41,7 @@ fn clusters_are_built_changed_and_removed() {
         let page =
             fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/openstack.md")).unwrap();
         // These machines have no kernel of their own, and no packages for shared folders.
-        let page = page.replace("edition: 2027\n", "edition: 2027\nvars: { homes: local }\n");
+        let page = page.replace("\ngroups:\n", "\nvars: { homes: local }\ngroups:\n");
         guide::run(&site.sandbox, &page.replace("https://keystone.example.org:5000", &site.auth_url));
         assert_eq!(site.counts(), [0; 5]);
         figure("services", "Keystone 30, Nova 34, Neutron 29, Glance 33, Cinder 29");

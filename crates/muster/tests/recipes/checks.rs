@@ -35,7 +35,7 @@ fn cluster_with(recipe: &str) -> Sandbox {
 
 fn set_vars(sandbox: &Sandbox, vars: &str) {
     let groups = "{ a: { recipe: app, count: 2 }, b: { recipe: app, needs: [a] } }";
-    sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\nvars: {{ {vars} }}\ngroups: {groups}\n"));
+    sandbox.write("cluster.yaml", &format!("cluster: shop\nvars: {{ {vars} }}\ngroups: {groups}\n"));
 }
 
 pub(super) fn shell(sandbox: &Sandbox, node: &str, script: &str) -> String {
@@ -64,7 +64,7 @@ fn a_validator_sees_all_new_files_at_their_paths() {
     let describe = |included: &str| {
         let main = "/etc/web/main: { content: 'true', validate: 'cat /etc/web/parts/* | sh' }";
         let groups = format!("{{ a: {{ files: {{ {main}, {included} }} }} }}");
-        sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\ngroups: {groups}\n"));
+        sandbox.write("cluster.yaml", &format!("cluster: shop\ngroups: {groups}\n"));
     };
     describe("/etc/web/parts/a: exit 0");
     sandbox.muster(&["up"]).success();
@@ -182,7 +182,7 @@ fn files_reach_all_nodes_before_any_reload_and_all_revert() {
 #[test]
 fn a_survey_decides_for_all_nodes_and_remembers_those_that_are_off() {
     require_nodes();
-    let recipe = RECIPE.replace("default: one", "default: one, edition_default: two");
+    let recipe = RECIPE.replace("default: one", "default: two");
     let sandbox = sandbox_with(&format!("{recipe}survey: {{ ask: ask.sh, decide: decide.j2 }}"));
     sandbox.write("recipes/app/conf.j2", "{{ vars.text }} {{ surveyed('total') }}\n");
     sandbox.write("recipes/app/ask.sh", "echo disks $(cat /srv/disks || echo 0)\n");

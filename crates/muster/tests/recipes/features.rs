@@ -43,7 +43,7 @@ fn sandbox_with(recipe: &str) -> Sandbox {
 }
 
 fn describe(sandbox: &Sandbox, settings: &str) {
-    sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\ngroups: {{ a: {{ {settings} }} }}\n"));
+    sandbox.write("cluster.yaml", &format!("cluster: shop\ngroups: {{ a: {{ {settings} }} }}\n"));
 }
 
 fn apply(sandbox: &Sandbox, settings: &str) {

@@ -100,7 +100,7 @@ fn nodes_take_turns_and_hooks_know_the_reason() {
     assert_eq!(run("start"), "stop m-3 shutdown, stop m-2 shutdown, stop m-1 shutdown");
     sandbox.write("cluster.yaml", &format!("{CLUSTER}vars: {{ ring/release: bad }}\n"));
     sandbox.muster(&["up"]).exits(3);
-    assert_eq!(happened(&sandbox), "start m-1", "a change that breaks one node does not reach the others");
+    assert_eq!(happened(&sandbox), "start m-1, start m-1", "a bad change is reverted, and reaches no other node");
     sandbox.write("cluster.yaml", &format!("{CLUSTER}vars: {{ ring/release: two }}\n"));
     assert_eq!(run("up").matches("start").count(), 3);
     assert_eq!(run("scale m=2"), "leave m-3 remove, left m-3 remove");

@@ -136,7 +136,6 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
         "compute: \"10.1.1.0/24\"",
         "subnet: \"10.1.1.0/24\"",
         "inventory: flock/hosts, group: core }",
-        "\nedition: 2027 ",
         "admin_from: [\"10.1.1.254\"]",
     ] {
         assert!(converted["text"].as_str().unwrap().contains(part), "{part}: {converted}");

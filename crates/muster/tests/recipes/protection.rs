@@ -57,7 +57,7 @@ fn no_command_deletes_the_data_of_a_removed_recipe_unless_its_node_is_named() {
     assert!(has_rows(&sandbox));
 
     describe(&sandbox, "count: 1");
-    sandbox.muster(&["up", "--yes", "--allow-destroy=db-1"]).success();
+    sandbox.muster(&["up", "--yes", "--replace", "db-1", "--allow-destroy=db-1"]).success();
     assert!(!has_rows(&sandbox));
     // The new machine holds nothing.
     sandbox.muster(&["node", "replace", "db-1", "--yes"]).success();
@@ -143,7 +143,10 @@ fn keep_false_ends_the_protection_in_a_plan_of_its_own() {
     assert!(has_rows(&sandbox));
     assert!(!status(&sandbox).contains("protected"));
 
+    // The command of the recipe has left the file, which costs no machine.
     apply(&sandbox, "count: 1");
+    assert!(has_rows(&sandbox));
+    sandbox.muster(&["node", "replace", "db-1", "--yes"]).success();
     assert!(!has_rows(&sandbox));
 }
 

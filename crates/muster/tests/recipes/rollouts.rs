@@ -10,7 +10,7 @@ fn sandbox() -> Sandbox {
 }
 
 fn describe(sandbox: &Sandbox, groups: &str, services: &str) {
-    let file = format!("cluster: shop\nedition: 2027\ngroups: {{ {groups} }}\nservices: {{ {services} }}\n");
+    let file = format!("cluster: shop\ngroups: {{ {groups} }}\nservices: {{ {services} }}\n");
     sandbox.write("cluster.yaml", &file);
 }
 

@@ -112,7 +112,7 @@ fn software_from_other_sources_is_in_the_image() {
         );
         sandbox.write("recipes/other/recipe.yaml", &text);
     };
-    let text = "cluster: other\nedition: 2027\ngroups:\n  n: { recipe: other, image: debian-12 }\n";
+    let text = "cluster: other\ngroups:\n  n: { recipe: other, image: debian-12 }\n";
     sandbox.write("cluster.yaml", text);
     recipe(&"0".repeat(64));
     let refused = sandbox.start(&["up"]).wait_within(LIMIT).exits(1);

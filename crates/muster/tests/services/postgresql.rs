@@ -92,8 +92,8 @@ fn no_row_is_lost_and_no_two_servers_run() {
     let lab = Lab::of(Sandbox::new(&program).with_images());
     let (setup, rest) = GUIDE.split_once("## Planned work").unwrap();
     let (planned, verification) = rest.split_once("## Failures").unwrap();
-    // The released program knows neither editions nor the key `packages`.
-    let setup = setup.replace("edition: 2027\n", "").replace("    packages:", "    cloud_init:\n      packages:");
+    // The released program does not know the key `packages`.
+    let setup = setup.replace("    packages:", "    cloud_init:\n      packages:");
     guide::run(&lab.sandbox, &setup);
     lab.until_rows_are_committed();
     let (data, (watching, ended)) =

@@ -12,7 +12,7 @@ fn cluster(keys: &str) -> Sandbox {
     let sandbox = new_sandbox();
     let file = format!(
         "cluster: elastic
-vars: {{ production: true }}
+vars: {{ homes: local }}
 groups:
   head: {{ recipe: slurm/head, image: debian-12 }}
   compute: {{ recipe: slurm/compute, image: debian-12, size: {{ cpus: 2, memory: 512M }}, scale: {{ by: slurm, idle: 3s }}, {keys} }}

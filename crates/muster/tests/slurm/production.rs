@@ -58,8 +58,8 @@ fn the_example_is_valid_unless_only_a_cloud_knows_its_sizes() {
 fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     require_debian_nodes();
     let sandbox = new_sandbox();
-    let without_edition = SMALL.replace("edition: 2027\n", "");
-    up(&sandbox, &without_edition).success();
+    let plain = SMALL.replace("vars:\n", "vars:\n  production: false\n  homes: local\n");
+    up(&sandbox, &plain).success();
     let jobs =
         "cd /tmp; sbatch -w compute-1 --wrap 'until test -e go; do sleep 0.2; done'; sbatch -d afterok:1 --wrap true";
     as_student(&sandbox, "head-1", jobs).success();
@@ -95,10 +95,8 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     for other in ["tutor", "slurm-keys"] {
         as_root(&sandbox, "head-1", &log_in.replace("student", other)).exits(255);
     }
-    // Without the edition, the folders stay until they are ended by hand.
-    up(&sandbox, &without_edition).success();
+    up(&sandbox, &plain).success();
     as_root(&sandbox, "head-1", &log_in).exits(255);
-    sandbox.muster(&["exec", "*", "--", "slurm-shares", "end"]).success();
     as_root(&sandbox, "compute-2", "! mountpoint /scratch").success();
 }
 
@@ -242,7 +240,6 @@ fn research_jobs_run_on_one_machine_whose_accounting_starts_slowly() {
     require_debian_nodes();
     let sandbox = new_sandbox();
     let file = "cluster: one
-edition: 2027
 vars: { users: [{ name: student, uid: 2001 }] }
 groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
     up(&sandbox, file).success();
@@ -307,7 +304,6 @@ fn research_partitions_outlast_a_reboot_and_a_restore_returns_no_rights() {
     require_debian_nodes();
     let sandbox = new_sandbox();
     let file = "cluster: one
-edition: 2027
 vars: { restrict_logins: true, users: [{ name: student, uid: 2001, gid: 100, groups: [sudo], admin: true, max_jobs: 5 }] }
 groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
     up(&sandbox, file).success();

@@ -104,7 +104,7 @@ fn files_that_the_login_account_needs_are_not_removed() {
     let lab = Lab::new(1);
     use_keys_of_homes(&lab);
     let up = |files: &str| {
-        lab.describe_with("edition: 2027", "", &format!("hosts: [admin@a1], files: {{ {files} }}"));
+        lab.describe(&format!("hosts: [admin@a1], files: {{ {files} }}"));
         lab.muster("up --yes")
     };
     let needed = ["/home/admin/.ssh/authorized_keys", "/etc/sudoers", "/etc/ssh/host_key", "/etc/ssh/sshd_config"];

@@ -126,7 +126,7 @@ fn a_host_moves_to_another_group_and_back_as_the_same_node() {
         let config = lab.hosts.config().display().to_string();
         let files = "files: { /etc/own: '{{ node.name }} {{ group.nodes[0].name }} {{ vars.rack }}' }";
         let file = format!(
-            "cluster: lab\nedition: 2027\nssh: {{ config: {config} }}\nvars: {{ rack: 0 }}\ngroups:\n  \
+            "cluster: lab\nssh: {{ config: {config} }}\nvars: {{ rack: 0 }}\ngroups:\n  \
              web: {{ hosts: [{web}], keep: true, {files} }}\n  batch: {{ hosts: [{batch}], {files} }}\n"
         );
         lab.sandbox.write("cluster.yaml", &file);
@@ -167,7 +167,7 @@ fn hosts_change_groups_as_new_nodes_in_one_run() {
              health: {{ command: 'grep true /etc/own', timeout: 2s }}"
         );
         let file = format!(
-            "cluster: lab\nedition: 2027\nssh: {{ config: {config} }}\ngroups:\n  \
+            "cluster: lab\nssh: {{ config: {config} }}\ngroups:\n  \
              web: {{ hosts: [{web}], {keys} }}\n  batch: {{ hosts: [{batch}], {keys} }}\n"
         );
         lab.sandbox.write("cluster.yaml", &file);

@@ -136,7 +136,6 @@ fn a_first_file_has_the_roles_and_users_of_the_hosts() {
     assert_says(&done, &["the user gone is left out, since it has an expiry date on a1"]);
     let text = written("slurm.yaml");
     for part in [
-        "\nedition: 2027 ",
         "\nnode_names: hosts ",
         "\n    - { name: ann, uid: 4101, gid: 4101 }\n",
         "  head:\n    recipe: slurm/head\n    hosts: [a1]\n  compute:\n    recipe: slurm/compute\n    hosts: [\"a[2-3]\"]\n",

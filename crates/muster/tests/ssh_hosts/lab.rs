@@ -44,9 +44,9 @@ impl Lab {
         self.describe_with("", "", group);
     }
 
-    /// The same for used hosts: with the edition, and the password for `sudo`.
+    /// The same for used hosts: with the password for `sudo`.
     pub(crate) fn describe_used(&self, group: &str) {
-        let top = format!("edition: 2027\nsecrets: {{ sudo: {{ command: echo {} }} }}", self.hosts.password());
+        let top = format!("secrets: {{ sudo: {{ command: echo {} }} }}", self.hosts.password());
         self.describe_with(&top, "sudo_password: sudo", group);
     }
 

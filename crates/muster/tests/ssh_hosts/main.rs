@@ -17,6 +17,7 @@ mod faults;
 mod firewall;
 mod first_contact;
 mod guide;
+mod kept_defaults;
 mod kills;
 mod lab;
 mod machines;

@@ -2,15 +2,14 @@
 
 use crate::lab::{Lab, assert_says};
 
-const EDITION: &str = "edition: 2027";
-
 #[test]
 fn what_is_kept_is_listed_until_it_is_removed_or_forgotten() {
     let lab = Lab::new(1);
-    lab.describe("hosts: [a1], files: { /etc/own/one: x, /etc/own/two: x }");
+    let keeping = "hosts: [a1], cloud_init: { muster: { prune: false } }";
+    lab.describe(&format!("{keeping}, files: {{ /etc/own/one: x, /etc/own/two: x }}"));
     lab.muster("up").success();
-    lab.describe("hosts: [a1]");
-    assert_says(&lab.muster("plan").success(), &["file:/etc/own/one on web-1", "edition: 2027"]);
+    lab.describe(keeping);
+    assert_says(&lab.muster("plan").success(), &["file:/etc/own/one on web-1", "`prune` was off"]);
     lab.muster("up").success();
     assert_says(&lab.muster("status").success(), &["file:/etc/own/one", "file:/etc/own/two"]);
 
@@ -53,14 +52,14 @@ fn data_below_mounts_and_originals_on_a_full_disk_are_not_lost() {
     on_host("cd /srv; mkdir disk small; mount -t tmpfs -o size=64k small small; echo original >small/conf");
     let group = "hosts: [a1], files: { /srv/small/conf: ours, /srv/covered/conf: ours, /srv/bound/conf: ours },
         cloud_init: { mounts: [[/srv/disk, /srv/bound, none, bind], [memory, /srv/memory, tmpfs], [busy, /srv/busy, ramfs]] }";
-    lab.describe_with(EDITION, "", group);
+    lab.describe(group);
     lab.muster("up").success();
     on_host(
         "cd /srv; mkdir busy/inner; mount -t tmpfs theirs busy/inner; mount -t tmpfs theirs covered; printf ours >covered/conf
          for folder in bound memory busy/inner; do echo data >$folder/data; done; cat /dev/zero >small/filler || true",
     );
 
-    lab.describe_with(EDITION, "", "hosts: [a1], rollout: false");
+    lab.describe("hosts: [a1], rollout: false");
     assert_says(&lab.muster("up --yes").exits(1), &["No space left"]);
     assert_eq!(on_host("cd /srv/small; cat conf; rm filler; ls -A"), "oursconf\n");
     lab.muster("up --yes").success();
@@ -70,7 +69,7 @@ fn data_below_mounts_and_originals_on_a_full_disk_are_not_lost() {
     assert_says(&lab.muster("status").success(), &["mount:/srv/memory", "mount:/srv/busy", "file:/srv/covered/conf"]);
 
     // The mounts return to the file, as they do in a revert.
-    lab.describe_with(EDITION, "", group);
+    lab.describe(group);
     lab.muster("up --yes").success();
     assert_eq!(on_host("cd /srv; cat bound/data memory/data busy/inner/data"), "data\ndata\ndata\n");
 }
@@ -80,7 +79,7 @@ fn shared_files_and_keys_stay_until_the_last_group_gives_them_up() {
     const WANTS: &str = "files: { /nfs/own/conf: ours }, cloud_init: { users: [{ name: remote, ssh_authorized_keys: [ssh-rsa B team] }] }";
     let lab = Lab::new(2);
     let up = |web: &str, db: &str| {
-        lab.describe_with(EDITION, "", &format!("hosts: [a1], {web} }}, db: {{ hosts: [a2], {db}"));
+        lab.describe(&format!("hosts: [a1], {web} }}, db: {{ hosts: [a2], {db}"));
         lab.muster("up --yes").success()
     };
     let shared = || lab.hosts.run("a1", "cat /nfs/own/conf; grep team /nfs/remote/.ssh/authorized_keys; ls /nfs");
@@ -112,7 +111,7 @@ fn an_absent_file_returns_with_its_attributes_and_a_folder_is_refused() {
     lab.describe("hosts: [a1], files: { /data: { absent: true } }");
     assert_says(&lab.muster("up").exits(1), &["nothing was changed", "/data is a folder"]);
 
-    lab.describe_with(EDITION, "", "hosts: [a1], files: { /etc/site.conf: { absent: true } }");
+    lab.describe("hosts: [a1], files: { /etc/site.conf: { absent: true } }");
     assert_says(&lab.muster("up --yes").success(), &["undo absence of /etc/link"]);
     lab.hosts.run("a1", "test -L /etc/link");
     assert_says(&lab.muster("down --yes").success(), &["nothing is left"]);
@@ -134,7 +133,7 @@ fn a_replaced_host_still_knows_the_accounts_that_the_cluster_has_created() {
 #[test]
 fn no_command_or_deletion_reaches_protected_data_unless_its_node_is_named() {
     let lab = Lab::new(1);
-    let describe = |keys: &str| lab.describe_with(EDITION, "", &format!("hosts: [a1], {keys}"));
+    let describe = |keys: &str| lab.describe(&format!("hosts: [a1], {keys}"));
     let command = "cloud_init: { runcmd: [{ command: 'echo empty >/srv/db', undo: rm /srv/db }] }";
     describe(command);
     lab.muster("up").success();
@@ -166,7 +165,7 @@ fn a_shared_file_gets_its_original_back_only_when_all_groups_agree() {
     const ABSENT: &str = "/nfs/gone: { absent: true }";
     let lab = Lab::new(2);
     let up = |web: &str, db: &str| {
-        lab.describe_with(EDITION, "", &format!("hosts: [a1], {web} }}, db: {{ hosts: [a2], {db}"));
+        lab.describe(&format!("hosts: [a1], {web} }}, db: {{ hosts: [a2], {db}"));
         lab.muster("up --yes").success();
         lab.hosts.run("a1", "cd /nfs; cat conf gone kept || true")
     };

@@ -3,11 +3,13 @@
 mod campus;
 mod cleaning;
 mod edits;
+mod homes;
 mod mail;
 mod packages;
 mod safety;
 mod site;
 mod takeover;
+mod upgrade;
 mod workflows;
 
 use std::time::Instant;

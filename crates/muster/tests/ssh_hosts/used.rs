@@ -71,7 +71,7 @@ fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     lab.muster("up").exits(1);
     refused("users: [{ name: remote, shell: /bin/bash }]", "refused: remote comes from", "its shell cannot be changed");
     lab.describe("hosts: [a1], cloud_init: { users: [{ name: remote, no_create_home: true }] }");
-    lab.muster("up").success();
+    lab.muster("up --yes").success();
     lab.hosts.run("a1", ": >/var/lib/extrausers/passwd");
     refused("users: [remote]", "user remote", "its directory is down");
     lab.describe("hosts: [a1], cloud_init: { mounts: [[/var/disk, /data, none, 'bind,nosuid'], [memory, /mnt, tmpfs, defaults]] }");
@@ -134,7 +134,8 @@ fn the_account_that_logs_in_is_not_locked_out() {
     refused("users: [{ name: asked, expiredate: 2001-01-01 }]");
     refused("chpasswd: { users: [{ name: asked, password: another, type: text }] }");
     describe("users: [asked]");
-    assert_says(&lab.muster("up").success(), &["steps were removed", "the account and its home are kept"]);
+    lab.muster("up").success();
+    lab.hosts.run("a1", "id plain && test -d ~plain");
     lab.muster("down --yes").success();
 }
 

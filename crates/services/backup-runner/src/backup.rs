@@ -152,7 +152,16 @@ impl Node<'_> {
             paths.extend(examine(&real)?.map(|_| (path.clone(), real)));
         }
         let (secrets, ssh_keys) = (data.secrets.clone(), self.source()?.ssh_keys.clone());
-        Ok(Manifest { paths, saved: None, accounts: self.accounts()?, secrets, ssh_keys, used_bytes: None })
+        let kept_defaults = Some(self.kept_defaults()?);
+        Ok(Manifest {
+            paths,
+            saved: None,
+            accounts: self.accounts()?,
+            secrets,
+            ssh_keys,
+            used_bytes: None,
+            kept_defaults,
+        })
     }
 
     pub(crate) fn identity(&self, data: &Definition) -> Result<Identity, Fault> {

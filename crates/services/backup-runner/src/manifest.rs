@@ -25,6 +25,8 @@ pub(crate) struct Manifest {
     pub(crate) ssh_keys: BTreeSet<String>,
     /// How much was used on the file systems of the data.
     pub(crate) used_bytes: Option<u64>,
+    /// The values that the node had in place of the defaults of its recipes; `None` if they were not recorded.
+    pub(crate) kept_defaults: Option<BTreeMap<String, String>>,
 }
 
 impl Manifest {
@@ -48,6 +50,14 @@ impl Node<'_> {
             Ok(rows.filter_map(|row| Some((row.first()?.clone(), row.get(2)?.parse().ok()?))).collect())
         };
         Ok(Accounts { users: ids("/etc/passwd")?, groups: ids("/etc/group")? })
+    }
+
+    pub(crate) fn kept_defaults(&self) -> io::Result<BTreeMap<String, String>> {
+        match fs_err::read(self.inside(muster_backup::KEPT_DEFAULTS_FILE)) {
+            Ok(content) => Ok(serde_json::from_slice(&content)?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+            Err(error) => Err(error),
+        }
     }
 
     /// The home of each local account, with its id.

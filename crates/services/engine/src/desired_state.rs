@@ -130,8 +130,9 @@ impl DesiredState for Compiled {
         let (settings, _) = self.spec.section::<VpnSection>().0?;
         // The network knows its hubs by their names, so it stays the same when their group is renamed.
         let hub = self.spec.group(&settings.hub).map_or(&settings.hub, |group| group.prefix()).clone();
-        let fixed_address =
-            settings.fixed_address.or(Some(self.spec.defaults.fixed_hub_address && settings.endpoints.is_empty()));
+        let by_default =
+            settings.endpoints.is_empty() && !self.kept_defaults.contains_key(crate::compile::FIXED_ADDRESS);
+        let fixed_address = settings.fixed_address.or(Some(by_default));
         Some(vpn::Settings { hub, fixed_address, ..settings })
     }
 

@@ -8,6 +8,7 @@ mod compile {
     mod good;
     mod guide;
     mod inventory;
+    mod kept_defaults;
     mod layers;
     mod node_settings;
     mod recipes;

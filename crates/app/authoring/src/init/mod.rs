@@ -88,7 +88,7 @@ fn file(name: &ClusterName, recipe: Option<&Recipe>, count: u32) -> Result<Strin
 fn variables(recipe: &Recipe) -> Vec<String> {
     let Ok(function) = recipe.function(recipe.roles.keys().next().map(String::as_str)) else { return Vec::new() };
     let vars = function.vars().into_iter().filter_map(|(name, var)| {
-        let default = value(var.edition_default.as_ref().or(var.default.as_ref())?);
+        let default = value(var.default.as_ref()?);
         let help =
             if var.help.is_empty() { String::new() } else { format!(" # {}", var.help.trim().replace('\n', " ")) };
         Some(format!("{name}: {default}{help}"))

@@ -259,8 +259,7 @@ fn cluster_file(name: &str, cluster: &Tree) -> String {
     let is_on_hosts = cluster.get("ssh").is_some_and(|settings| settings.get("open_all_ports").is_some());
     let provider = if is_on_hosts { "ssh" } else { DEFAULT_PROVIDER };
     let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(provider, span))];
-    let defaults = Tree::map([("edition", Tree::plain(muster_spec::LATEST_EDITION.to_string(), span))], span);
-    emit(&defaults.merged(cluster).merged(&Tree::map(own, span)))
+    emit(&cluster.merged(&Tree::map(own, span)))
 }
 
 impl Trial<'_> {
@@ -317,7 +316,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Other recipes get warnings instead, since tests that passed with version 0.4 must keep passing.
+    /// Other recipes get warnings instead, since their tests must keep passing when Muster learns to find more.
     fn errors_if_built_in(&self, findings: Vec<Finding>) -> Vec<Finding> {
         if self.is_built_in {
             return findings;

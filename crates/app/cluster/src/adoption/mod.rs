@@ -12,7 +12,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use muster_api::KeysRequest;
 use muster_app::error::Failure;
-use muster_engine::compile::Compiled;
+use muster_engine::compile::{Compiled, kept_in_document};
 use muster_engine::{Adopted, CLUSTER_TAG, Engine, owner_tag};
 use muster_failover::Catalog;
 use muster_pki::Secrets;
@@ -90,6 +90,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     let mut survey = survey_of(&hosts, &opened, compiled, context).await?;
     tag_booted(&mut survey, &opened);
     let applied = survey.applied()?;
+    Box::pin(keep_defaults_of_nodes(compiled, &applied, context)).await?;
     let tag = own_tag(&opened).await?;
     let replaces_keys = refused_keys::are_refused(&survey, &opened, tag.as_ref())?;
     let is_foreign = |host: &&survey::Host| replaces_keys || tag.is_none() || host.owner_tag() != tag.as_ref();
@@ -135,7 +136,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let lost_secrets = recover(&permit, &engine, compiled, &applied, context).await?;
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
-        versions::record_adopted(compiled, &opened, context).await?;
+        versions::record_adopted(compiled, &opened, context)?;
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;
@@ -145,6 +146,24 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     let result = Box::pin(work).await;
     engine.release().await?;
     result
+}
+
+/// Reads the file again if the nodes have other values than its defaults.
+async fn keep_defaults_of_nodes(
+    compiled: &mut Compiled,
+    applied: &BTreeMap<NodeName, Redacted<String>>,
+    context: &Context,
+) -> Result<(), Failure> {
+    let documents: Vec<&str> = applied.values().map(|document| document.expose().as_str()).collect();
+    let mut kept = compiled.kept_defaults.clone();
+    kept.extend(compiled.former_defaults.of_documents(&documents));
+    kept.extend(documents.iter().flat_map(|document| kept_in_document(document)));
+    if kept == compiled.kept_defaults {
+        return Ok(());
+    }
+
+    *compiled = context.quiet().compile_keeping(compiled, kept)?;
+    context.quiet().look_at(compiled).await.map(drop)
 }
 
 /// Records the hosts of the file that a shared database has forgotten. Changes nothing on them.
@@ -165,7 +184,7 @@ pub async fn forgotten_hosts(compiled: &mut Compiled, opened: &Opened, context: 
     result.and_then(|()| number_as_recorded(compiled, &opened.providers))
 }
 
-/// Nodes on existing hosts that the provider has no record of, as after restoring a backup of an older version.
+/// Nodes on existing hosts that the provider has no record of, as after restoring a backup that lacks those records.
 pub async fn unrecorded_hosts(opened: &Opened) -> Result<Vec<NodeName>, Failure> {
     let Some(hosts) = opened.providers.existing_hosts() else { return Ok(Vec::new()) };
     let mut known: BTreeSet<NodeName> = hosts.recorded()?.into_iter().filter_map(|(_, node)| node).collect();

@@ -13,7 +13,7 @@ use muster_types::{NodeName, Redacted};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-// Files in the agent's folder. Their formats are released, and agents of all versions read them.
+// Files in the agent's folder. Their formats are released.
 pub(super) const BOOTSTRAP: &str = "bootstrap.json";
 pub(super) const IDENTITY: &str = "identity.json";
 pub(super) const GOSSIP: &str = "gossip.json";

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use muster_app::error::Failure;
 use muster_app::paths::plain;
-use muster_engine::compile::{Compiled, Reach, Retained};
+use muster_engine::compile::{Compiled, KeptDefaults, Reach, Retained};
 use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
@@ -24,7 +24,7 @@ pub(crate) const MAIN: &str = "(cluster file)";
 const OPTIONS: &str = "(options)";
 
 /// Paths are those on the author's machine without the first `/`, so that references between the files still work.
-/// It has the sources of secrets, but not their values. Its first format is that of version 0.4.
+/// It has the sources of secrets, but not their values.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bundle {
     pub(crate) main: String,
@@ -34,8 +34,8 @@ pub(crate) struct Bundle {
     /// Only a rollback has any.
     #[serde(flatten)]
     pub(crate) retained: Retained,
-    /// It is a rollback to a file from before the edition.
-    pub(crate) keeps_edition: bool,
+    /// `None` if they were not recorded. They are no part of the digest, since no author can change them.
+    pub(crate) kept_defaults: Option<KeptDefaults>,
 }
 
 /// The bytes of a file; base64 in JSON.
@@ -70,7 +70,8 @@ impl Bundle {
         if let Some(definitions) = &mut reading.definitions {
             *definitions = std::path::absolute(&*definitions)?.display().to_string();
         }
-        Ok(Self { main, files, reading, retained: Retained::default(), keeps_edition: false })
+        let kept_defaults = Some(compiled.kept_defaults.clone());
+        Ok(Self { main, files, reading, retained: Retained::default(), kept_defaults })
     }
 
     pub(crate) fn named_files(&self) -> NamedFiles {
@@ -93,7 +94,6 @@ impl Bundle {
         for (group, range) in &self.retained.counts {
             options.push(format!("count of {group}: {}..{}\n", range.start(), range.end()));
         }
-        options.extend(self.keeps_edition.then(|| "the edition stays\n".to_owned()));
         if !options.is_empty() {
             named.insert(OPTIONS.to_owned(), options.concat().into());
         }
@@ -124,13 +124,23 @@ impl Bundle {
         Ok(())
     }
 
-    /// Compiles what `unpack` has written. Runs no command, and reads no secret.
-    pub(crate) fn compile(&self, root: &Path, record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
-        let mut context = context.with_saved_secrets().quiet();
+    /// The cluster file that `unpack` has written, and what it may refer to.
+    pub(crate) fn main_file(&self, root: &Path) -> Result<(PathBuf, Reach), Failure> {
         let root = fs_err::canonicalize(root)?;
         let file = root.join(below(Path::new(&self.main)));
         // The `up` that saved the files was allowed to refer to them.
-        context.reach = Some(Reach { root, mounts: true });
+        Ok((file, Reach { root, mounts: true }))
+    }
+
+    pub(crate) fn kept_defaults(&self) -> Result<KeptDefaults, Failure> {
+        self.kept_defaults.clone().map_or_else(|| crate::migrations::edition::of_version(self), Ok)
+    }
+
+    /// Compiles what `unpack` has written. Runs no command, and reads no secret.
+    pub(crate) fn compile(&self, root: &Path, record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
+        let (file, reach) = self.main_file(root)?;
+        let mut context = context.with_saved_secrets().quiet();
+        context.reach = Some(reach);
 
         let reading = self.reading.clone().with_hosts_of(&record.reading);
         let mut former = ClusterRecord { reading, ..record.clone() };
@@ -139,10 +149,7 @@ impl Bundle {
         {
             *definitions = sent.path.display().to_string();
         }
-        let mut compiled = context.compile_again_with(&former, &file, self.retained.clone())?;
-        if self.keeps_edition {
-            compiled.keep_edition();
-        }
+        let mut compiled = context.compile_again_with(&former, &file, self.retained.clone(), self.kept_defaults()?)?;
 
         // The store keeps the original paths, which users know.
         compiled.path.clone_from(&record.file);

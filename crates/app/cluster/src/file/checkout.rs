@@ -29,7 +29,7 @@ pub(super) fn compile_if_current(record: &ClusterRecord, context: &Context) -> R
     let index = &history.index;
     let Some(current) = index.get(index.current) else { return context.compile_again(record, &file).map(Some) };
 
-    // Older programs have recorded only the path, which is enough if no other machine shares the state.
+    // A version without an author has only its path, which is enough if no other machine shares the state.
     let is_origin = current.checkouts.contains(&origin::checkout(&file, context))
         || (current.author.is_none() && context.shared()?.is_none());
     let digest_of = |compiled: &Compiled| Bundle::collect(compiled, context).map(|bundle| bundle.digest());

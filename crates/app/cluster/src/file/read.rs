@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
-use muster_engine::compile::{self, Compiled, Reach, Retained};
+use muster_engine::compile::{self, Compiled, KeptDefaults, Reach, Retained};
 use muster_provider::Factory;
 use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use muster_types::ClusterName;
 
 use crate::context::Context;
+use crate::state::versions::kept_defaults;
 
 /// Maximum size of a cluster file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -32,6 +33,8 @@ pub struct ReadOptions {
     /// Whether nodes run an agent.
     pub agent: Option<bool>,
     pub retained: Retained,
+    /// The values that an existing cluster has in place of the defaults.
+    pub kept_defaults: KeptDefaults,
 }
 
 impl ReadOptions {
@@ -48,14 +51,14 @@ impl Context {
         self.compile_source(source(file, self.reach.as_ref())?, reading)
     }
 
-    /// The same with the `--provider` of the cluster's last `up`, unless one is given.
+    /// The same with the cluster's kept defaults, and with the `--provider` of its last `up` unless one is given.
     pub(crate) async fn compile_for_cluster(
         &self,
         file: Option<&Path>,
         reading: &ReadOptions,
     ) -> Result<Compiled, Failure> {
         let source = source(file, self.reach.as_ref())?;
-        let mut reading = reading.clone();
+        let mut reading = self.with_kept_defaults(&source, reading)?;
         if reading.provider.is_none()
             && self.has_state()
             && let Some(name) = reading.name.clone().or_else(|| self.name_in(&source))
@@ -110,9 +113,18 @@ impl Context {
         };
         compile::within(self.reach.clone(), || match format {
             Some(format) => format.compile(source, &options, reading.nodes.as_deref(), &self.paths),
-            None => compile::compile_retaining(source, &options, &reading.retained)
+            None => compile::compile_retaining(source, &options, &reading.retained, &reading.kept_defaults)
                 .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics }),
         })
+    }
+
+    /// Adds the kept defaults of the cluster that a file describes, if that exists.
+    pub fn with_kept_defaults(&self, source: &compile::Source, reading: &ReadOptions) -> Result<ReadOptions, Failure> {
+        let mut reading = reading.clone();
+        if let Some(cluster) = reading.name.clone().or_else(|| self.name_in(source)) {
+            reading.kept_defaults = kept_defaults::of_cluster(&cluster, self)?;
+        }
+        Ok(reading)
     }
 
     fn show_warnings(&self, compiled: &Compiled) {
@@ -121,7 +133,7 @@ impl Context {
 
     /// Reads the file that a cluster was created from again, with the same options as then.
     pub(crate) fn compile_again(&self, record: &ClusterRecord, file: &Path) -> Result<Compiled, Failure> {
-        self.compile_again_with(record, file, Retained::default())
+        self.compile_again_with(record, file, Retained::default(), kept_defaults::of_cluster(&record.name, self)?)
     }
 
     pub(super) fn compile_again_with(
@@ -129,14 +141,23 @@ impl Context {
         record: &ClusterRecord,
         file: &Path,
         retained: Retained,
+        kept_defaults: KeptDefaults,
     ) -> Result<Compiled, Failure> {
         let Reading { definitions, image, name, profiles, provider: choice, .. } = record.reading.clone();
         let (provider, nodes) = (choice.overriding(&record.provider), definitions.map(PathBuf::from));
-        let reading = ReadOptions { provider, nodes, profiles, image, name, retained, ..ReadOptions::default() };
+        let reading = ReadOptions { provider, nodes, profiles, image, name, retained, kept_defaults, agent: None };
         let mut compiled = self.compile(Some(file), &reading)?;
         compiled.reading.provider = choice;
         compiled.keep_recorded(&record.reading);
         Ok(compiled)
+    }
+
+    /// Reads the file of a user once more, with the same options and with these kept defaults.
+    pub(crate) fn compile_keeping(&self, compiled: &Compiled, kept: KeptDefaults) -> Result<Compiled, Failure> {
+        let Reading { image, name, profiles, provider, .. } = compiled.reading.clone();
+        let provider = if let ProviderChoice::Given(name) = provider { Some(name) } else { None };
+        let reading = ReadOptions { provider, profiles, image, name, kept_defaults: kept, ..ReadOptions::default() };
+        self.compile(Some(Path::new(&compiled.path)), &reading)
     }
 
     /// Returns the name of the cluster that a file describes. Ignores other mistakes in the file.

@@ -15,7 +15,7 @@ use muster_types::Redacted;
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::file::bundle::{Bundle, below};
-use crate::state::versions::{History, current, public_ports};
+use crate::state::versions::{current, public_ports};
 
 /// The compiler reads files, so the current version is cached in this folder of the cluster.
 const FOLDER: &str = "saved-files";
@@ -45,20 +45,16 @@ fn cache(bundle: &Bundle, folder: &Path) -> Result<FileLock, Failure> {
 /// Compiles the current version; if there is none, the file that the cluster was created from. Uses the context of
 /// `Context::with_saved_secrets`.
 pub fn compile(record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
-    let Some(saved) = current::read(&context.documents_of(&record.name), &record.reading)? else {
+    let Some(saved) = current::read(&context.documents_of(&record.name))? else {
         let context = context.with_saved_secrets().quiet();
         let file = accessible_file(record, &context).ok_or_else(|| gone(record, &context))?;
         return context.compile_again(record, &file);
-    };
-    let number = match saved.number {
-        Some(number) => number,
-        None => History::read(record, context)?.index.current,
     };
 
     let folder = context.paths.cluster(&record.name).join(FOLDER);
     let _lock = cache(&saved.bundle, &folder)?;
     let mut compiled = saved.bundle.compile(&folder.join(FILES), record, context)?;
-    compiled.version = Some(number);
+    compiled.version = Some(saved.number);
     public_ports::withhold(&mut compiled, record, context)?;
     Ok(compiled)
 }

@@ -8,11 +8,13 @@
 //!    restored cluster is converted in the same way.
 
 mod audit_log;
+pub(crate) mod edition;
 pub(crate) mod former_state;
 mod key_holders;
 mod node_documents;
 pub mod preview;
 pub(crate) mod reaper;
+mod saved_files;
 mod sentences;
 pub(crate) mod state_files;
 pub(crate) mod steps;
@@ -33,6 +35,8 @@ use crate::context::Context;
 /// error only if another attempt may succeed, and chooses a safe value for data that it cannot read.
 const CLUSTER_STEPS: &[ClusterStep] = &[
     // One step in each line.
+    saved_files::add_version,
+    edition::record_defaults,
     sentences::mark_failed_updates,
     sentences::list_failing_checks,
     key_holders::add_authors,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use muster_app::error::Failure;
 use muster_cluster::adoption::{self, Adoption};
 use muster_cluster::context::Context;
-use muster_cluster::file::read::ReadOptions;
+use muster_cluster::file::read::{ReadOptions, source};
 use muster_cluster::open::Opened;
 use muster_cluster::state::orphans;
 use muster_engine::compile::Compiled;
@@ -66,7 +66,9 @@ fn compile(
     reading: &ReadOptions,
     context: &Context,
 ) -> Result<Compiled, Failure> {
-    let compiled = context.compile(Some(file), reading)?;
+    let source = source(Some(file), context.reach.as_ref())?;
+    let reading = context.with_kept_defaults(&source, reading)?;
+    let compiled = context.compile_source(source, &reading)?;
     let described = &compiled.spec.name.value;
     if let Some(named) = cluster.filter(|named| *named != described) {
         let message = format!("{} describes cluster {described}, not {named}", file.display());

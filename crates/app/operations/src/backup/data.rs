@@ -229,6 +229,7 @@ impl Caller<'_> {
                     }
                     Message::Progress(_)
                     | Message::Prepared { .. }
+                    | Message::Chosen(_)
                     | Message::Secret { .. }
                     | Message::LoadHasBegun => {}
                 }

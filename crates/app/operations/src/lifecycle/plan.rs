@@ -1,6 +1,6 @@
 //! Finds out what `up` would do, without changing anything.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use muster_app::documents;
@@ -41,6 +41,9 @@ pub struct PlanResult {
     /// The newer versions of other authors that it takes back.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undoes: Vec<Undone>,
+    /// The values that the cluster keeps in place of the defaults until its file names others, as YAML by their settings.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_defaults: BTreeMap<String, String>,
     /// Why `up` would refuse the plan, if it is not safe or not possible on the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
@@ -102,6 +105,7 @@ pub(super) async fn plan_compiled(
         plan: plan.clone(),
         consent: plan.consent(&BTreeSet::new()),
         undoes: planned.undone().to_vec(),
+        kept_defaults: compiled.kept_defaults.clone(),
         refusal: hazard.as_ref().map(|error| chain(error)),
         files: if diff { Some(engine.file_changes(compiled, prepared).await) } else { None },
         services: services.as_ref().map(ServicePlan::preview),

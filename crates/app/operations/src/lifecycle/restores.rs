@@ -105,6 +105,12 @@ pub(super) fn restored_secrets(cluster: &ClusterFile, context: &Context) -> Resu
     Ok(names.filter(|name| stored.get(name) != compiled.given_secrets().get(name)).cloned().collect())
 }
 
+/// Whether a restore has stopped because its backups were made with values that the run did not have.
+pub(super) fn needs_other_defaults(cluster: &ClusterFile, context: &Context) -> Result<bool, Failure> {
+    let restored = muster_engine::backups::restored_defaults(&context.documents_of(&cluster.opened.name))?;
+    Ok(restored.keys().any(|key| !cluster.compiled.kept_defaults.contains_key(key)))
+}
+
 /// The nodes work without their backups, but the command fails.
 pub(super) fn failure_of_setup(opened: &Opened) -> Result<Option<Failure>, Failure> {
     let failures = muster_engine::backups::unprepared(&*opened.store, &opened.name)?;

@@ -16,7 +16,6 @@ use muster_store::ClusterRecord;
 use crate::lifecycle::plan::{PlanRequest, PlanResult, plan_compiled};
 use crate::lifecycle::restores::RestoreOptions;
 use crate::lifecycle::up::Source;
-use crate::upgrade::VERSION;
 
 /// Returns `None` if the user declines.
 pub async fn rollback(
@@ -69,21 +68,8 @@ async fn compile(number: Option<u64>, context: &Context) -> Result<Compiled, Fai
     };
 
     context.reporter.detail(&format!("The plan returns {} to {}.", record.name, version.title()));
-    if version.program.as_deref() != Some(VERSION) {
-        let number = version.number;
-        let message =
-            format!("another release has applied version {number}; built-in recipes are now those of {VERSION}");
-        context.reporter.warning(&message);
-    }
     let mut compiled = with_current_sizes(&history, version.number, &record, context).await?;
     compiled.has_worked = version.is_good();
-
-    let applied = history.index.ancestry().next().map_or(0, |applied| applied.number);
-    let has_edition = |file: &Compiled| file.spec.defaults.prune;
-    if !has_edition(&compiled) && history.compile(applied, &record, context).is_ok_and(|file| has_edition(&file)) {
-        context.reporter.notice("The cluster keeps its edition, which that version lacks.");
-        compiled.keep_edition();
-    }
     Ok(compiled)
 }
 

@@ -40,8 +40,14 @@ pub async fn up(
     options: ApplyOptions,
     context: &Context,
 ) -> Result<Option<RunEnd>, Failure> {
-    let (cluster, mut end) = Box::pin(run_once(&source, batch, options.clone(), context)).await?;
+    let (mut cluster, mut end) = Box::pin(run_once(&source, batch, options.clone(), context)).await?;
     let has_succeeded = |end: &Option<RunEnd>| end.as_ref().is_some_and(|end| end.failure.is_none());
+    let has_failed = end.is_some() && !has_succeeded(&end);
+    if has_failed && !source.backups.restore.is_empty() && restores::needs_other_defaults(&cluster, context)? {
+        context.reporter.notice("The restore continues with the values that the backups were made with.");
+        let options = ApplyOptions { expect_plan: None, ..options.clone() };
+        (cluster, end) = Box::pin(run_once(&source, batch, options, context)).await?;
+    }
     if has_succeeded(&end) && !source.backups.restore.is_empty() {
         let names = restores::restored_secrets(&cluster, context)?;
         if !names.is_empty() {

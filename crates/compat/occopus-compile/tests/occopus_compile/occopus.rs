@@ -368,12 +368,15 @@ fn commands_that_fail_stop_nothing() {
         let given = format!("    contextualisation: {{ type: cloudinit, context_template: {template} }}\n");
         rendered(&taken(one(&given)), "n-1").document
     };
-    let mark = "muster:\n  keep_going: true\n";
+    let mark = "muster:\n  prune: true\n  keep_going: true\n";
     assert!(given("{ runcmd: [ls] }").contains(mark));
     assert!(given("\"#cloud-config\\nruncmd: [ls]\"").contains(mark));
     assert!(given("\"#!/bin/sh\\nls\"").contains(mark));
-    assert!(!given("{ write_files: [] }").contains("muster"), "there is nothing that could fail");
-    assert!(!given("{ runcmd: [ls], muster: { keep_going: false } }").contains("true"), "unless the file wants it");
+    assert!(!given("{ write_files: [] }").contains("keep_going"), "there is nothing that could fail");
+    assert!(
+        !given("{ runcmd: [ls], muster: { keep_going: false } }").contains("keep_going: true"),
+        "unless the file wants it"
+    );
 }
 
 /// The output of a template is in no file, so its mistakes are reported at the position of the template.

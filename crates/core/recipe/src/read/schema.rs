@@ -13,7 +13,7 @@ pub(super) fn vars(map: &mut MapReader<'_>, out: &mut Findings) -> BTreeMap<Stri
     let vars = named(tree, "`vars`", out);
     for (name, var) in &vars {
         // Defaults of nested keys are checked where those keys are read.
-        for default in var.default.iter().chain(&var.edition_default) {
+        for default in var.default.iter().chain(&var.replaced_default) {
             let found = check_default(name, var, default).into_iter();
             out.diagnostics.extend(found.map(|found| Diagnostic { code: codes::RECIPE_BAD, ..found }));
         }
@@ -30,13 +30,16 @@ fn var(key: &Key, tree: &Tree, out: &mut Findings) -> Option<Var> {
     let what = format!("the variable `{}`", key.text);
     let mut map = MapReader::new(tree, &what, out)?;
     let schema = schema(&mut map, out);
-    let default = map.get("default").cloned();
-    let edition_default = map.get("edition_default").cloned();
+    let written = map.get("default").cloned();
+    let (default, replaced_default) = match map.get("edition_default") {
+        Some(newer) => (Some(newer.clone()), written),
+        None => (written, None),
+    };
     let help = map.optional("help", out).unwrap_or_default();
     // The mark of a key counts for the whole variable.
     let irreversible = super::changes::irreversible(&mut map, out).or_else(|| marked_key(&schema));
     map.finish(out);
-    Some(Var { span: key.span, schema, default, edition_default, help, irreversible })
+    Some(Var { span: key.span, schema, default, replaced_default, help, irreversible })
 }
 
 fn marked_key(schema: &Schema) -> Option<String> {
@@ -69,7 +72,7 @@ fn schema(map: &mut MapReader<'_>, out: &mut Findings) -> Schema {
         Some(Box::new(schema))
     });
     let keys = limit("keys", &[VarKind::Mapping], out).map(|field| named(field.tree, "`keys`", out));
-    for (_, var) in keys.iter().flatten().filter(|(_, var)| var.edition_default.is_some()) {
+    for (_, var) in keys.iter().flatten().filter(|(_, var)| var.replaced_default.is_some()) {
         let message = "only a whole variable can have an `edition_default`";
         out.push(Diagnostic::error(codes::RECIPE_BAD, message, "move it to the variable").at(var.span, "a key"));
     }

@@ -143,9 +143,7 @@ fn cloud_config() -> Entries {
         ),
         (
             "prune",
-            flag("Whether nodes undo what leaves the file; the default with `edition: 2027`")
-                .defaults_to(false)
-                .example(true),
+            flag("Whether nodes undo what leaves the file").defaults_to(true).example(false),
         ),
         ("reload", reload.example(restart)),
     ]);
@@ -281,10 +279,10 @@ fn rollout() -> Value {
         ),
     ]);
     json!({
-        "description": "Whether an edit goes to one node first, and is taken back if it fails; on with the edition",
+        "description": "Whether an edit goes to one node first, and is taken back if it fails; on by default",
         "anyOf": [{"type": "boolean"}, object("", settings)],
     })
-    .example(true)
+    .example(false)
 }
 
 fn healing() -> Value {
@@ -327,10 +325,10 @@ fn file(context: &SchemaContext<'_>) -> Entries {
         ),
         ("vars", reference("vars")),
         ("edition", json!({
-            "description": "Selects newer defaults: edits are rolled out, and nodes undo what leaves the file",
-            "enum": [crate::edition::LATEST, crate::edition::LATEST.to_string(), null],
-        }).example(crate::edition::LATEST)),
-        ("confirm_undo", flag("Ask before a plan undoes somebody else's newer version; on with `edition`").example(true)),
+            "description": "Has no effect; you can remove it",
+            "enum": [crate::edition::VALUE, crate::edition::VALUE.to_string(), null],
+        }).example(crate::edition::VALUE)),
+        ("confirm_undo", flag("Ask before a plan undoes somebody else's newer version").defaults_to(true).example(false)),
         ("node_names", json!({
             "description": "With `hosts`, new nodes of groups with `hosts` are named after their hosts; existing nodes keep their names",
             "enum": ["groups", "hosts", null],

@@ -29,7 +29,7 @@ const GROUP: &str = "compute";
 const LIMIT: Duration = Duration::from_mins(8);
 
 const ELASTIC: &str = "cluster: slurm
-vars: { production: true }
+vars: { homes: local }
 groups:
   head: { recipe: slurm/head, image: debian-12 }
   compute: { recipe: slurm/compute, image: debian-12, count: 0..1, scale: { by: slurm, idle: 3s } }
@@ -39,8 +39,7 @@ const METHOD: &str = "Method: `examples/slurm.yaml`. *cold* starts with an empty
     package downloaded and installed. *warm* uses the existing images. Both are measured from starting `up` until \
     `srun` on all compute nodes has printed their names; *up alone* is the part until every node is ready. *one \
     node more* is `muster scale`, followed by `srun` with the additional node. *down* ends when the provider lists \
-    no more machines. The job whose node has to be created is `srun hostname` with `count: 0..1` and a controller. Without \
-    `edition`, there are no shared homes and no `production`, as in version 0.3.\n\n\
+    no more machines. The job whose node has to be created is `srun hostname` with `count: 0..1` and a controller.\n\n\
     Aims: cold 150 s, warm a third less than version 0.4 (`--earlier`); 10 s for a job whose node has to be created.";
 
 /// The measurements of one cluster from `up` to `down`.
@@ -60,20 +59,17 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     say("cold: nothing is cached");
     let cold = measure(&sandbox).context("the cold run")?;
     print_run("cold", &cold);
-    let plain = example.replace("edition: 2027\n", "");
     let earlier = args.earlier.as_ref().map(|program| Sandbox::new(program).with_images());
     if let Some(earlier) = &earlier {
-        earlier.write("slurm.yaml", &example);
+        // Its defaults may differ.
+        earlier.write("slurm.yaml", &example.replace("vars:\n", "vars:\n  production: true\n  homes: shared\n"));
         measure(earlier).context("the first run of the earlier program")?;
     }
-    let (mut warm, mut without_edition, mut former) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut warm, mut former) = (Vec::new(), Vec::new());
     for number in 1..=args.runs {
         let run = measure(&sandbox).with_context(|| format!("warm run {number}"))?;
         print_run(&format!("warm, run {number}"), &run);
         warm.push(run);
-        sandbox.write("slurm.yaml", &plain);
-        without_edition.push(measure(&sandbox)?.first_job);
-        sandbox.write("slurm.yaml", &example);
         former.extend(earlier.as_ref().map(measure).transpose()?.map(|run| run.first_job));
     }
     let elastic = measure_elastic(&sandbox, args.runs).context("the elastic cluster")?;
@@ -82,8 +78,6 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
         let name = muster(&earlier, &["--version"]).stdout;
         writeln!(text, "| up to the first job, with {} | | {} |", name.trim(), milliseconds(time))?;
     }
-    let time = median(without_edition).context("there are runs")?;
-    writeln!(text, "| up to the first job, without `edition` | | {} |", milliseconds(time))?;
     Ok(format!("{text}\n{METHOD}"))
 }
 

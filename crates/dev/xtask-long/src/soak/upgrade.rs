@@ -132,10 +132,10 @@ fn edit(place: &mut UpgradeSetup, text: &'static str) -> Result<()> {
     place.today(&["plan", "--detailed-exitcode"]).map(drop)
 }
 
-/// With the edition, a new file leaves the nodes again. One of the released version has no record, so it is kept and listed.
+/// A new file leaves the nodes again. One of the released version has no record, so it is kept and listed.
 fn remove_files(place: &mut UpgradeSetup) -> Result<()> {
     for path in ["/etc/message.new", "/etc/other"] {
-        place.write_with_edition(path);
+        place.write_with_path(path);
         place.today(&["up"])?;
     }
     for (node, found) in place.exec(&WEB, &["find", "/etc", "-name", "message*"])? {

@@ -382,6 +382,13 @@ pub const SOAKS: &[Soak] = &[
         ),
     },
     Soak {
+        name: "slurm-upgrade",
+        what: "Lets version 0.5 create Slurm clusters on hosts, with and without the edition, and upgrades each with one `up` \
+               while jobs run, also with a host that was off. No job may end, no home change, and no command run again.",
+        sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/muster/tests/ssh_hosts", "recipes/slurm"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["slurm::upgrade::"]).with_released("0feac4ab")),
+    },
+    Soak {
         name: "volumes",
         what: "Runs the guide to volumes in virtual machines. Grows a volume group that was made by hand to three \
                disks, and removes one of them while an NFS client writes; the server loses its power in each step of \

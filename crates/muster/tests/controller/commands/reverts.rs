@@ -37,7 +37,7 @@ fn run(sandbox: &Sandbox, line: &str) -> Output {
 fn up(sandbox: &Sandbox, content: &str, group: &str) -> Output {
     sandbox.write("recipes/app/app", content);
     let groups = format!("{{ web: {{ recipe: app, {group} }} }}");
-    sandbox.write("cluster.yaml", &format!("cluster: lab\nedition: 2027\ngroups: {groups}\n"));
+    sandbox.write("cluster.yaml", &format!("cluster: lab\ngroups: {groups}\n"));
     run(sandbox, "up --yes")
 }
 

@@ -6,7 +6,6 @@ use crate::new_sandbox;
 
 const FILE: &str = "\
 cluster: lab
-edition: 2027
 secrets: { token: 'file:token' }
 groups:
   web:
@@ -109,10 +108,10 @@ fn an_older_checkout_undoes_a_version_only_knowingly() {
     assert_says(&run(&sandbox, "scale web=2").success(), "using version 2");
     assert_eq!(read(&sandbox, "web-2", "release"), "two");
 
-    check_out(&sandbox, "bob", &edited.replace("edition: 2027\n", ""), "two");
+    check_out(&sandbox, "bob", &format!("confirm_undo: false\n{edited}"), "two");
     let merged = run_as("bob", &sandbox, "up bob/cluster.yaml").success();
     assert!(!merged.stderr.contains("undoes"), "{merged}");
-    check_out(&sandbox, "ann", &FILE.replace("edition: 2027\n", ""), "two");
+    check_out(&sandbox, "ann", &format!("confirm_undo: false\n{FILE}"), "two");
     run(&sandbox, "up ann/cluster.yaml").success();
     assert_says(&run_as("bob", &sandbox, "up bob/cluster.yaml").success(), "undoes version 4 (ann, ");
 }
@@ -209,10 +208,10 @@ fn neither_a_reverted_version_nor_a_rollback_makes_a_cluster_expire() {
 }
 
 #[test]
-fn a_rollback_to_a_version_without_the_edition_undoes_what_was_added_with_it() {
+fn a_rollback_undoes_what_later_versions_have_added() {
     require_nodes();
     let sandbox = new_sandbox();
-    check_out(&sandbox, ".", &FILE.replace("edition: 2027\n", ""), "one");
+    check_out(&sandbox, ".", FILE, "one");
     run(&sandbox, "up").success();
     check_out(&sandbox, ".", &format!("{FILE}      /etc/added: new\n"), "one");
     run(&sandbox, "up").success();

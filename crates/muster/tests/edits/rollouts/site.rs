@@ -52,7 +52,7 @@ impl Site {
             "health": { "urls": "http://127.0.0.1:8080/", "timeout": "3s" },
         });
         merge(&mut group, changes);
-        lab::write_file(&self.lab.sandbox, &json!({ "cluster": "site", "edition": 2027, "groups": { "web": group } }));
+        lab::write_file(&self.lab.sandbox, &json!({ "cluster": "site", "groups": { "web": group } }));
     }
 
     pub(super) fn up(&self, changes: Value) -> Output {

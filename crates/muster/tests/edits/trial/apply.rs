@@ -230,7 +230,7 @@ impl Trial<'_> {
             self.report(Law::Effect, format!("missing {fact}"), "a fresh cluster is ready without it".to_owned());
         }
         let was_edited = self.sequence.steps[..self.steps].iter().any(|step| matches!(step.action, Action::Hand(_)));
-        let prunes = self.history.iter().all(|file| file.0.is_empty() || file.value("edition") > 0) && !was_edited;
+        let prunes = self.history.iter().all(crate::model::Settings::prunes) && !was_edited;
         self.expect_none(Law::History, |lab| {
             let differences = lab.with_probes(lab.snapshot()).differences_from(&fresh);
             if differences.is_empty() {

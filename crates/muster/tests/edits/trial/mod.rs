@@ -162,7 +162,7 @@ impl Trial<'_> {
             // Starting a service or mounting a file system again ends a change by hand, and loses nothing.
             let fresh = self.fresh_snapshot();
             // Only then does a kept mount leave /etc/fstab.
-            let prunes = self.history.iter().any(|file| file.value("edition") > 0);
+            let prunes = self.history.iter().any(|file| !file.0.is_empty() && file.prunes());
             self.expect_none(Law::Plan, |lab| {
                 let after = lab.snapshot();
                 let wrong = after.differences_from(&fresh);
@@ -203,9 +203,9 @@ impl Trial<'_> {
         let (mut passwords, others): (Vec<_>, Vec<_>) =
             remaining.into_iter().partition(|access| access.fact.starts_with("password "));
         if !passwords.is_empty() {
-            // Without the edition, a user who stays in the file keeps a password that has left it, and it is listed.
+            // With `prune: false`, a user who stays in the file keeps a password that has left it, and it is listed.
             let status = self.lab.muster("status --json").any_json();
-            passwords = crate::laws::not_kept(&status, self.settings.value("edition") > 0, passwords);
+            passwords = crate::laws::not_kept(&status, self.settings.prunes(), passwords);
         }
         self.report_all(Law::Access, passwords.into_iter().chain(others));
     }
@@ -302,7 +302,6 @@ impl Trial<'_> {
         words.extend(earlier.iter().map(|step| format!("after:{}", step.action)));
         words.extend(rest.first().map(|step| format!("during:{}", step.action)));
 
-        words.extend((self.settings.value("edition") == 0).then(|| "no-edition".to_owned()));
         words.insert(if self.has_failed_run { "previous:failed" } else { "previous:succeeded" }.to_owned());
         words.extend(self.planned.iter().map(|verb| format!("planned:{verb}")));
 

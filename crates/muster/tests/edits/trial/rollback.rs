@@ -5,9 +5,8 @@ use crate::model::Settings;
 use crate::sequence::Action;
 
 /// What a rollback keeps, so that its result differs from a fresh cluster.
-const KEPT: [&str; 9] = [
+const KEPT: [&str; 8] = [
     "/secrets",
-    "/edition",
     "/expires",
     "/idle",
     "/groups/a/count",

@@ -3,7 +3,6 @@
 use super::debian::with_file;
 
 const FILE: &str = r#"cluster: vms
-edition: 2027
 provider: qemu
 vars: { users: [{ name: student, uid: 2001 }] }
 all:

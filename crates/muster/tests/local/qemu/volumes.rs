@@ -318,8 +318,8 @@ fn a_removal_changes_nothing_while_the_volume_is_in_use_and_leaves_nothing_after
 
 #[test]
 #[ignore = "soak volumes"]
-fn with_the_edition_a_volume_that_leaves_the_file_keeps_its_data_and_loses_its_exports() {
-    let plain = format!("edition: 2027{SITE}  compute: {{ size: 384M }}\n");
+fn a_volume_that_leaves_the_file_keeps_its_data_and_loses_its_exports() {
+    let plain = format!("{SITE}  compute: {{ size: 384M }}\n");
     let with_volume = format!("{plain}volumes: {{ work: {{ mount: /work, disks: /dev/vdb, export: compute }} }}\n");
     let setup = with_file(&with_volume);
     setup.muster("up").success();
@@ -343,7 +343,7 @@ fn with_the_edition_a_volume_that_leaves_the_file_keeps_its_data_and_loses_its_e
 fn a_revert_takes_a_new_export_back_and_returns_a_removed_one() {
     let file = |export: &str, client: &str| {
         format!(
-            "edition: 2027{SITE}  compute: {{ size: 384M, needs: [store], packages: [nfs-common], {client} }}\n\
+            "{SITE}  compute: {{ size: 384M, needs: [store], packages: [nfs-common], {client} }}\n\
              volumes: {{ work: {{ node: store-1, mount: /work, disks: /dev/vdb, export: [{export}] }} }}\n"
         )
     };

@@ -5,7 +5,6 @@ ssh-keygen -qt ed25519 -N '' -f key
 describe() { # RECIPES VARIABLES
     cat > cluster.yaml <<END
 cluster: access
-edition: 2027
 vars: { admins: [{ name: eva, ssh_authorized_keys: ["$(cat key.pub)"] }], $2 }
 groups:
   n:

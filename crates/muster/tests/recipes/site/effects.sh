@@ -4,7 +4,6 @@
 describe() { # RETENTION EXPRESSION
     cat > cluster.yaml <<END
 cluster: effects
-edition: 2027
 vars: { retention: $1, logs_size_mb: 256 }
 groups:
   store: { recipe: [logs/server, gluster/server], image: debian-12, cloud_init: { packages: [acl] } }

@@ -7,7 +7,7 @@ else
     settings='recipe: swarm/manager'
     member=swarm-member store='echo 7 | docker config create NAME -' list='docker config ls'
 fi
-echo "{ cluster: lost, edition: 2027, vars: { replicated: true }, groups: { n: { $settings, image: debian-12, count: 3 } } }" > cluster.yaml
+echo "{ cluster: lost, vars: { replicated: true }, groups: { n: { $settings, image: debian-12, count: 3 } } }" > cluster.yaml
 muster up
 on n-1 "${store/NAME/before}"
 eventually before on n-3 "$list"

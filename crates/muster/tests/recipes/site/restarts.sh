@@ -2,7 +2,6 @@
 # A new password restarts RabbitMQ and the object storage. The plan says so if they have work.
 cat > cluster.yaml <<'END'
 cluster: busy
-edition: 2027
 secrets: { cqueue/broker_password: "file:password", dataavenue/secret_key: "file:password" }
 groups:
   master: { recipe: cqueue/master, image: debian-12 }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Galaxy refuses to start without its database, and serves its datasets again when that is restored. A start takes up to half an
 # hour in an emulator, so a sandbox node gets the unit of a machine with a volume.
-echo '{ cluster: restore, edition: 2027, groups: { galaxy: { recipe: galaxy/server, image: debian-12 } } }' > cluster.yaml
+echo '{ cluster: restore, groups: { galaxy: { recipe: galaxy/server, image: debian-12 } } }' > cluster.yaml
 sed 's|groups|provider: qemu, volumes: { data: { node: galaxy-1, size: 1G, mount: /srv/galaxy } }, &|' cluster.yaml > volume.yaml
 muster up
 {

@@ -2,7 +2,6 @@
 # Starts many recipes on one node. Their health checks ask the software.
 cat > cluster.yaml <<'END'
 cluster: many
-edition: 2027
 vars:
   openvpn/port: 1194
   openvpn/ca: proxy

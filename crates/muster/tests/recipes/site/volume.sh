@@ -3,7 +3,6 @@
 # shellcheck disable=SC2016 # The nodes expand these.
 cat > cluster.yaml <<'END'
 cluster: volume
-edition: 2027
 provider: qemu
 groups:
   galaxy: { recipe: galaxy/server, image: debian-12, size: 4G, health: { ports: [8080], timeout: 25m } }

@@ -14,7 +14,7 @@ fn describe(lab: &Lab, version: u8, config: &str) {
 fn describe_with_rollout(lab: &Lab, version: u8, config: &str, rollout: bool) {
     let files = format!("files: {{ /etc/version: v{version} }}");
     let group = format!("hosts: [a1, a2], rollout: {rollout}, {files}, cloud_init: {{ {config} }}");
-    lab.describe_with("edition: 2027", "", &group);
+    lab.describe(&group);
 }
 
 /// Applies the file while the first host is off.
@@ -40,22 +40,24 @@ fn serve_until(lab: &Lab, is_reached: impl Fn(&str) -> bool) {
 }
 
 #[test]
-fn a_skipped_host_ends_access_at_once_and_keeps_what_left_before_the_edition() {
+fn a_skipped_host_ends_access_at_once_and_keeps_what_left_while_prune_was_off() {
     let lab = Lab::new(2);
-    let up = |top: &str, first: &str, second: &str| {
+    let up = |prunes: bool, first: &str, second: &str, cloud_init: &str| {
         let config = lab.hosts.config().display().to_string();
-        let groups = format!("a: {{ hosts: [a1], {first} }}, b: {{ hosts: [a2], needs: [a], {second} }}");
-        let file = format!("cluster: lab\n{top}\nssh: {{ config: {config} }}\ngroups: {{ {groups} }}\n");
+        let second = format!("rollout: false, cloud_init: {{ muster: {{ prune: {prunes} }}, {cloud_init} }}, {second}");
+        let groups =
+            format!("a: {{ hosts: [a1], rollout: false, {first} }}, b: {{ hosts: [a2], needs: [a], {second} }}");
+        let file = format!("cluster: lab\nssh: {{ config: {config} }}\ngroups: {{ {groups} }}\n");
         lab.sandbox.write("cluster.yaml", &file);
         lab.muster("up --yes")
     };
-    up("", "", &format!("files: {{ /etc/early: x, /etc/late: x }}, cloud_init: {{ users: [{BOB}] }}")).success();
+    up(false, "", "files: { /etc/early: x, /etc/late: x }", &format!("users: [{BOB}]")).success();
 
-    let failed = up("", "cloud_init: { runcmd: ['false'] }", "files: { /etc/late: x }").exits(1);
+    let failed = up(false, "cloud_init: { runcmd: ['false'] }", "files: { /etc/late: x }", "").exits(1);
     assert_says(&failed, &["access of bob has ended"]);
     lab.hosts.run("a2", "! grep BOB ~bob/.ssh/authorized_keys");
 
-    assert_says(&up("edition: 2027", "", "").success(), &["file:/etc/early on b-1"]);
+    assert_says(&up(true, "", "", "").success(), &["file:/etc/early on b-1"]);
     lab.hosts.run("a2", "test -e /etc/early && test ! -e /etc/late");
 }
 

@@ -60,9 +60,7 @@ impl Site {
         let ssh = format!("ssh: {{ config: {}, user: admin }}", self.lab.hosts.config().display());
         let backup = if backup.is_empty() { String::new() } else { format!("backup: {{ password: vault, {backup} }}") };
         let secrets = if rest.contains("secrets:") { "" } else { "secrets: { vault: 'file:vault' }" };
-        self.lab
-            .sandbox
-            .write("cluster.yaml", &format!("cluster: lab\nedition: 2027\n{ssh}\n{secrets}\n{backup}\n{rest}\n"));
+        self.lab.sandbox.write("cluster.yaml", &format!("cluster: lab\n{ssh}\n{secrets}\n{backup}\n{rest}\n"));
     }
 
     /// `keys`: further lines of the group.

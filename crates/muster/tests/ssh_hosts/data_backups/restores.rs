@@ -2,7 +2,7 @@
 
 use muster_testkit::wait_for;
 
-use super::{PAGES, READ, RUN_TIME_MAX, Site, WRITE, WRITTEN};
+use super::{PAGES, READ, RUN_TIME_MAX, Site, WIKI, WRITE, WRITTEN};
 use crate::lab::{PATIENCE, TRACES, assert_says};
 
 const SFTP: &str = "to: 'sftp://plain@10.91.0.12/data/backups'";
@@ -156,4 +156,27 @@ fn restored_homes_lock_nobody_out_and_bring_no_ended_key_back() {
     );
     assert_eq!(site.on("a1", "ls ~gone/.ssh"), "authorized_keys.restored");
     assert!(site.lab.try_on("admin@a1", "true"));
+}
+
+#[test]
+#[ignore = "soak data-backups"]
+fn a_rebuilt_cluster_gets_its_kept_defaults_before_its_units_start() {
+    let site = Site::new(1);
+    let noting = "test -e /data/wiki/page || echo empty >>";
+    let group = WIKI.replace(noting, "cat /etc/mode >>");
+    site.describe(FOLDER, &format!("groups:{group}\n    recipe: app\n    {PAGES}"));
+    crate::kept_defaults::write_recipe(&site.lab, "old");
+    site.run("up --yes").success();
+    crate::kept_defaults::change_default(&site.lab);
+    site.run("up --yes").success();
+    site.on("a1", WRITE);
+    site.run("data backups run").success();
+
+    site.run("down --yes").success();
+    site.on("a1", "rm -rf /data/wiki /var/log/wiki-starts");
+    site.lab.sandbox.use_state_home("second");
+    assert_says(&site.run("up --yes --restore wiki-1").success(), &["made with `app/mode: old`"]);
+    assert_eq!(site.on("a1", READ), WRITTEN);
+    assert_eq!(site.on("a1", "cat /etc/mode; sort -u /var/log/wiki-starts"), "old old");
+    site.run("plan --detailed-exitcode").success();
 }

@@ -125,12 +125,11 @@ fn a_bucket_of_s3_gives_the_data_back() {
 
 #[test]
 #[ignore = "soak data-backups"]
-fn backups_also_end_without_the_edition() {
+fn backups_also_end_without_prune() {
     let site = Site::new(2);
     let describe = |backup: &str| {
-        site.describe(backup, &format!("groups:{WIKI}\n    {PAGES}\n  store: {{ hosts: [a2] }}"));
-        let text = fs_err::read_to_string(site.lab.sandbox.work().join("cluster.yaml")).unwrap();
-        site.lab.sandbox.write("cluster.yaml", &text.replace("edition: 2027\n", ""));
+        let keeps = "cloud_init: { muster: { prune: false } }";
+        site.describe(backup, &format!("groups:{WIKI}\n    {PAGES}\n    {keeps}\n  store: {{ hosts: [a2], {keeps} }}"));
     };
     describe("to: 'node://store-1/data/backups'");
     site.run("up --yes").success();

@@ -10,7 +10,7 @@ use crate::systems::{DISK_FOR_NFS, SERVERS, SLURM, imitation};
 const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../recipes");
 
 fn describe(lab: &Lab, groups: &str) {
-    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\nedition: 2027\ngroups: {{ {groups} }}"));
+    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\ngroups: {{ {groups} }}"));
 }
 
 fn main_process(unit: &str) -> String {

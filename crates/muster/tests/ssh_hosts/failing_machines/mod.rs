@@ -13,5 +13,5 @@ use crate::lab::Lab;
 /// Writes a cluster file with these further keys, for the account `admin`.
 fn describe(lab: &Lab, keys: &str) {
     let ssh = format!("ssh: {{ config: {}, user: admin }}", lab.hosts.config().display());
-    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\nedition: 2027\n{ssh}\n{keys}\n"));
+    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\n{ssh}\n{keys}\n"));
 }

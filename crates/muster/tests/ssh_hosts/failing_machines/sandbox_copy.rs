@@ -6,7 +6,6 @@ use crate::lab::{Lab, PATIENCE, assert_says};
 
 const FILE: &str = r#"
 cluster: lab
-edition: 2027
 ssh: { sudo_password: token }
 local: { uplink: true }
 secrets: { token: "command:touch was-run; echo real-token", key: "file:key" }

@@ -25,7 +25,6 @@ impl Campus {
         let key = fs_err::read_to_string(self.lab.hosts.key().with_extension("pub")).unwrap();
         let file = format!(
             "cluster: lab
-edition: 2027
 ssh: {{ user: admin }}
 vars: {{
   users: [{{ name: student, uid: 5001, ssh_authorized_keys: ['{}'] }}, {{ name: ada, uid: 5002 }}],

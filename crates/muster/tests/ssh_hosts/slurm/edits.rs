@@ -4,6 +4,7 @@ use super::site::Site;
 use crate::lab::assert_says;
 
 const STUDENT: &str = "{ name: student, uid: 2001 }";
+const PLAIN: &str = "production: false\n  homes: local\n  node_names: cluster";
 
 fn with_vars(file: &str, line: &str) -> String {
     file.replace("vars:\n", &format!("vars:\n  {line}\n"))
@@ -15,7 +16,7 @@ fn research_users_have_the_same_ids_and_nodes_keep_their_names() {
     let site = Site::on_sandbox_nodes();
     site.hosts.run("n-1", "useradd -m -u 1500 -g users ada; useradd -m -u 1001 -g users alice");
     site.hosts.run("n-2", "groupadd -g 2001 imaging; useradd -u 1001 ben");
-    let file = Site::file().replace("edition: 2027", "");
+    let file = with_vars(&Site::file(), PLAIN);
     let with = |users: &str| file.replace(STUDENT, &format!("{STUDENT}, {users}"));
     assert_says(&site.up(&with("{ name: eva, uid: 1001 }")).exits(1), &["belongs to ben", "nothing was changed"]);
 
@@ -119,7 +120,7 @@ fn research_jobs_hold_up_a_takeover_and_an_update() {
         NodeName=localhost 'PartitionName=old Nodes=ALL Default=YES' > /etc/slurm/slurm.conf
         systemctl start munge slurmctld; sbatch --hold --wrap true";
     site.hosts.run("n-2", own);
-    site.write(&Site::file().replace("edition: 2027", ""));
+    site.write(&with_vars(&Site::file(), PLAIN));
     let take = || site.muster("up --yes --allow-destroy=compute-1");
     assert_says(&take().exits(1), &["another Slurm has jobs here", "cancel them: 1"]);
     site.hosts.run("n-2", "scancel 1; systemctl disable --now slurmctld");

@@ -1,5 +1,6 @@
 //! The README's cluster on the hosts n-1, n-2 and n-3.
 
+use std::path::Path;
 use std::time::Duration;
 
 use muster_testkit::{Output, Qemu, Sandbox, require_nodes, wait_for};
@@ -19,6 +20,11 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn on_sandbox_nodes() -> Self {
         Self::new("count: 3", "sshfs, bindfs", None)
+    }
+
+    /// The same with another program, which the test may replace.
+    pub(super) fn with_program(program: &Path) -> Self {
+        Self { sandbox: Sandbox::new(program), ..Self::on_sandbox_nodes() }
     }
 
     /// `keys` and `packages` are added to the group of the hosts.

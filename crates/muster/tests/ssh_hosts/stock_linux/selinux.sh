@@ -15,7 +15,6 @@ originals >before
 
 cat >cluster.yaml <<END
 cluster: lab
-edition: 2027
 ssh: { config: $PWD/ssh_config }
 failover: { lease: 30s }
 groups:

@@ -43,8 +43,7 @@ fn follow_guides(system: Imitation) {
     let page = |name: &str| {
         let text =
             fs_err::read_to_string(format!("{}/../../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
-        text.replace("AAAA…", key.split(' ').nth(1).unwrap())
-            .replace("edition: 2027\n", &format!("edition: 2027\n{firewall}"))
+        text.replace("AAAA…", key.split(' ').nth(1).unwrap()).replace("\ngroups:\n", &format!("\n{firewall}groups:\n"))
     };
 
     guide::run(&lab.sandbox, &page("existing-machines"));

@@ -13,7 +13,7 @@ fn server_and_client() -> Lab {
     lab.hosts.run("a1", DISK_FOR_NFS);
     let groups = "{ files: { recipe: nfs/server, hosts: [admin@a1] }, web: { recipe: nfs/client, hosts: [admin@a2] } }";
     let vars = "{ protocol: sftp, mount_point: /home/shared }";
-    lab.sandbox.write("cluster.yaml", &format!("{{ cluster: lab, edition: 2027, vars: {vars}, groups: {groups} }}"));
+    lab.sandbox.write("cluster.yaml", &format!("{{ cluster: lab, vars: {vars}, groups: {groups} }}"));
     lab.muster("up --yes").success();
     lab
 }

@@ -113,7 +113,7 @@ fn a_state_continues_after_a_reverted_rollout_and_a_move_to_a_database() {
     postgres.admit(&lab.sandbox);
     let describe = |text: &str| {
         let health = "health: { commands: ['! grep -q bad /etc/motd'], timeout: 2s }";
-        lab.describe_with("edition: 2027", "", &format!("hosts: [a1], files: {{ /etc/motd: {text} }}, {health}"));
+        lab.describe(&format!("hosts: [a1], files: {{ /etc/motd: {text} }}, {health}"));
     };
     describe("one");
     lab.muster("up --yes").success();
@@ -130,7 +130,7 @@ fn a_state_continues_after_a_reverted_rollout_and_a_move_to_a_database() {
 fn the_former_value_of_a_secret_undoes_the_version_of_a_colleague() {
     let lab = Lab::new(1);
     let files = "files: { /etc/db: { content: '{{ secrets.db }}', mode: '0600' } }";
-    lab.describe_with("edition: 2027\nsecrets: { db: 'file:db' }", "", &format!("hosts: [a1], {files}"));
+    lab.describe_with("secrets: { db: 'file:db' }", "", &format!("hosts: [a1], {files}"));
     let up = |author: &str, value: &str, line: &str| {
         lab.sandbox.write("db", value);
         run_as(author, &lab, line)
@@ -183,7 +183,7 @@ fn whatever_templates_compute_from_a_secret_is_hidden() {
     describe(&["plain"; TEMPLATES.len()], "");
     assert_hides(&lab.muster("plan --diff").success(), &derived);
 
-    describe(&TEMPLATES, "cloud_init: { runcmd: ['cat /etc/d[0-9]; exit 1'] }");
+    describe(&TEMPLATES, "rollout: false, cloud_init: { runcmd: ['cat /etc/d[0-9]; exit 1'] }");
     for command in ["up --yes", "logs web-1"] {
         let output = lab.muster(command);
         assert_says(&output, &["<secret> .<secret> ."]);

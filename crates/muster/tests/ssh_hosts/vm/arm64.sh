@@ -15,7 +15,6 @@ eventually 'KernelPageSize: +16 kB' at_arm 'cat /proc/self/smaps'
 
 cat >cluster.yaml <<END
 cluster: lab
-edition: 2027
 ssh: { config: $SSH_CONFIG }
 failover: { lease: 30s, prefer: safety }
 groups:

@@ -8,7 +8,6 @@ use crate::lab::assert_says;
 /// The GPU is a device that nothing else needs: /dev/kmsg.
 const FILE: &str = r#"cluster: vms
 provider: qemu
-edition: 2027
 vars:
   users: [{ name: student, uid: 2001 }, { name: ada, uid: 2002, QUOTA }, { name: tutor, uid: 2003, admin: true }]
   SETTINGS

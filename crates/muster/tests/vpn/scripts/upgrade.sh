@@ -93,7 +93,6 @@ muster rollback --yes
 works second
 
 edit fourth
-echo 'edition: 2027' >>cluster.yaml
 muster up --yes
 works fourth
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use muster_backup::{Catalog, Definition, Fault, Record, RestoreOrder, RestoreStage, shown_time};
+use muster_backup::{
+    Catalog, ChosenBackup, Definition, Fault, Message, Record, RestoreOrder, RestoreStage, shown_time,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Journal, Phase, Progress};
@@ -44,6 +46,11 @@ impl Node<'_> {
                 let record = self.choose(catalog, order, data, journal)?.clone();
                 Chosen { manifest: restic.manifest(&record)?, record }
             };
+            self.say(Message::Chosen(ChosenBackup {
+                time: chosen.record.time,
+                paths: chosen.manifest.paths.keys().cloned().collect(),
+                kept_defaults: chosen.manifest.kept_defaults.clone(),
+            }));
             if chosen.manifest.saved.is_some() != data.load.is_some() {
                 let cause = format!("the backup of {} was made with another `save` than the recipe has now", data.key);
                 return Err(Fault::new(cause, "fetch its files with `muster data backups get`"));

@@ -17,9 +17,10 @@ use super::desired::{ports, volumes};
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::{listed_machines, name_new_hosts, sandbox_copy};
+use super::kept_defaults::{self, KeptDefaults, KeptValues};
 use super::load::{Loader, files_of, with_inventories};
 use super::render::backups::StretchedPasswords;
-use super::{Compiled, Options, Rejected, Retained, Source, functions, layers, secrets};
+use super::{Compiled, FormerDefaults, Options, Rejected, Retained, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;
@@ -44,12 +45,17 @@ pub const SECTIONS: &[KnownSection] = &[
 
 /// Reads a cluster file with the recipes and files that it refers to.
 pub fn compile(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {
-    compile_retaining(source, options, &Retained::default())
+    compile_retaining(source, options, &Retained::default(), &KeptDefaults::new())
 }
 
-/// The same for a rollback.
-pub fn compile_retaining(source: Source, options: &Options<'_>, retained: &Retained) -> Result<Compiled, Rejected> {
-    let (compiled, files) = files_of(|| assemble(source, options, retained));
+/// The same for a cluster that exists, with what it keeps whatever the file says.
+pub fn compile_retaining(
+    source: Source,
+    options: &Options<'_>,
+    retained: &Retained,
+    kept: &KeptDefaults,
+) -> Result<Compiled, Rejected> {
+    let (compiled, files) = files_of(|| assemble(source, options, retained, kept));
     compiled.map(|compiled| Compiled { files, ..compiled })
 }
 
@@ -59,7 +65,12 @@ pub fn cluster_name(source: &Source) -> Option<ClusterName> {
     ClusterName::new(tree?.get("cluster")?.as_str()?).ok()
 }
 
-fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Result<Compiled, Rejected> {
+fn assemble(
+    source: Source,
+    options: &Options<'_>,
+    retained: &Retained,
+    kept: &KeptDefaults,
+) -> Result<Compiled, Rejected> {
     let mut sources = SourceMap::default();
     let (tree, mut diagnostics) = muster_doc::parse_bytes(&mut sources, &source.path, &source.text);
     let Some(tree) = tree else { return Err(Rejected { sources, diagnostics }) };
@@ -87,6 +98,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
     let volumes = volumes::read(&mut spec, &mut diagnostics);
     let volumes = sandbox_copy::isolate(&mut spec, volumes, options);
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
+    let kept_values = KeptValues::parse(kept, &mut sources, &mut diagnostics);
     let mut loader = Loader::new(&folders);
     let (mut groups, mut servers) = (BTreeMap::new(), BTreeMap::new());
     for group in &spec.groups {
@@ -96,6 +108,7 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         diagnostics.extend(factory.and_then(|factory| volumes::unsupported(&volumes, &group.name, factory)));
         let mut bench = GroupBuilder {
             spec: &spec,
+            kept_values: &kept_values,
             volumes: &volumes,
             inventories: &inventories.hosts,
             loader: &mut loader,
@@ -130,6 +143,8 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         loader.add_to_hash("inventories", inventories.hashes.as_bytes());
     }
     let compiled = Compiled {
+        kept_defaults: kept_defaults::remaining(kept, &spec, groups.values().map(|group| &group.kept_defaults)),
+        former_defaults: FormerDefaults::of(&tree, &spec, &loader),
         spec,
         sources,
         warnings: Vec::new(),
@@ -139,7 +154,6 @@ fn assemble(source: Source, options: &Options<'_>, retained: &Retained) -> Resul
         has_worked: false,
         version: None,
         retained: retained.clone(),
-        keeps_edition: false,
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
         inventories: inventories.files,

@@ -22,6 +22,7 @@ use super::from_recipe::pieces::{self, Piece, PieceSource, Shape};
 use super::from_recipe::{FromRecipes, OfRecipe, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
+use super::kept_defaults::{KeptInGroup, KeptValues, vars_of_group};
 use super::load::Loader;
 use super::load::neighbours::BesideFile;
 use super::load::{HostValues, InventoryHosts};
@@ -66,6 +67,7 @@ pub(super) struct Group {
     pub(super) needs: Vec<RoleNeed>,
     /// The variables that its recipes declare, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
+    pub(super) kept_defaults: KeptInGroup,
     hosts: Vec<Tree>,
     /// One entry for each of `hosts`.
     pub(super) host_values: Vec<HostValues>,
@@ -149,6 +151,7 @@ impl Group {
             keep: false,
             needs: Vec::new(),
             known_vars: None,
+            kept_defaults: KeptInGroup::default(),
             hosts: Vec::new(),
             host_values: Vec::new(),
             names: Vec::new(),
@@ -265,6 +268,7 @@ fn of_node(values: &[Value], position: usize) -> Value {
 /// Prepares groups; holds everything that this reads and writes.
 pub(super) struct GroupBuilder<'a, 'f> {
     pub(super) spec: &'a ClusterSpec,
+    pub(super) kept_values: &'a KeptValues,
     pub(super) volumes: &'a [muster_volume::Definition],
     pub(super) inventories: &'a InventoryHosts,
     pub(super) loader: &'a mut Loader<'f>,
@@ -275,12 +279,8 @@ pub(super) struct GroupBuilder<'a, 'f> {
 
 impl GroupBuilder<'_, '_> {
     pub(super) fn group(&mut self, spec: &GroupSpec, choice: Placement) -> Group {
-        let shared = self.spec.vars.merged(&spec.vars);
         let hosts: Vec<&HostSpec> = spec.hosts().collect();
-        let mut vars: Vec<Tree> = hosts.iter().map(|host| shared.merged(&host.vars)).collect();
-        if vars.is_empty() {
-            vars.push(shared);
-        }
+        let vars = vars_of_group(self.spec, spec);
         let mut given = self.given(spec, &choice, &vars);
         let host_values: Vec<HostValues> = hosts.iter().map(|host| self.host_values(host)).collect();
         for ((host, values), vars) in hosts.iter().zip(&host_values).zip(&vars) {
@@ -340,6 +340,7 @@ impl GroupBuilder<'_, '_> {
             for_owner: Arc::new(given.for_owner),
             needs: given.needs,
             known_vars: given.known_vars,
+            kept_defaults: given.kept_defaults,
             names: spec.name_hosts(&BTreeMap::new()),
             host_values,
             hosts: hosts.into_iter().map(host_tree).collect(),
@@ -429,7 +430,7 @@ impl GroupBuilder<'_, '_> {
         let lone = group.node_settings.is_empty() && choice.cloud_init.is_empty() && choice.health.is_empty();
         from_recipes(
             &recipes.collect::<Vec<_>>(),
-            &RecipeInputs { group, vars, groups: &groups, lone, has_edition_defaults: self.spec.defaults.recipe_vars },
+            &RecipeInputs { group, vars, groups: &groups, lone, kept_values: self.kept_values },
             &mut Conditions {
                 templates: self.templates,
                 sources: self.sources,

@@ -15,6 +15,7 @@ mod group;
 mod handlers;
 mod hosts;
 mod ids;
+mod kept_defaults;
 mod layers;
 mod load;
 mod merge;
@@ -32,7 +33,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_doc::template::Templates;
-use muster_doc::{Diagnostic, SourceMap};
+use muster_doc::{Diagnostic, SourceMap, Span, Tree};
 use muster_pki::{SecretShape, Secrets};
 use muster_provider::Factory;
 use muster_spec::ClusterSpec;
@@ -48,8 +49,11 @@ pub use desired::machine_hash::MachineParts;
 pub use front_end::{ClusterBuilder, NodeRenderer, NodeRequest};
 pub use hosts::{ListedHost, NameConflict};
 pub use ids::{cluster_id, node_id};
+pub(crate) use kept_defaults::FIXED_ADDRESS;
+pub use kept_defaults::{KeptDefaults, describe_kept, kept_in_document};
 pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, within};
 pub use merge::merge as merge_cloud_configs;
+pub use migrations::edition::FormerDefaults;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
 pub use render::addresses::OtherAddresses;
@@ -112,8 +116,10 @@ pub struct Compiled {
     /// The number of the stored version that it was read from; `None` for the files of a user.
     pub version: Option<u64>,
     pub retained: Retained,
-    /// Whether a rollback gives it the edition, which its file lacks.
-    pub keeps_edition: bool,
+    /// The values that the cluster keeps in place of the defaults, without those that this file has ended.
+    pub kept_defaults: KeptDefaults,
+    /// For nodes and backups that have not recorded their kept defaults.
+    pub former_defaults: FormerDefaults,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
     /// Its inventories of Ansible: each as it is written, and with its original place.
@@ -146,15 +152,12 @@ pub struct Compiled {
     renderer: Option<Arc<dyn NodeRenderer>>,
 }
 
-impl Compiled {
-    /// Gives an earlier version the defaults of the edition, so that a rollback undoes what later ones have added.
-    pub fn keep_edition(&mut self) {
-        self.keeps_edition = true;
-        self.spec.defaults =
-            muster_spec::Defaults { prune: true, rollout: true, confirm_undo: true, ..self.spec.defaults };
-        self.spec.confirm_undo = true;
-    }
+/// The settings that every document has unless its file says otherwise.
+pub fn document_defaults(span: Span) -> Tree {
+    Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span)
+}
 
+impl Compiled {
     /// The folders at which the paths in included files start, with symbolic links resolved.
     pub fn folders_of_includes(&self) -> BTreeSet<&Path> {
         self.folders.included().collect()

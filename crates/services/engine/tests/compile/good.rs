@@ -156,7 +156,7 @@ fn one_whole_expression_keeps_its_type() {
     );
     assert_eq!(compiled.desired(&BTreeMap::new(), &BTreeMap::new()).len(), 2);
     let rendered = rendered(&compiled, "web-1");
-    let expected = "#cloud-config\nhostname: web-1\npackages:\n  - curl\n  - jq\npackage_update: true\n\
+    let expected = "#cloud-config\nhostname: web-1\nmuster:\n  prune: true\npackages:\n  - curl\n  - jq\npackage_update: true\n\
                     final_message: at 8080\n";
     assert_eq!(rendered.document, expected);
     let kinds: Vec<&CheckKind> = rendered.checks.iter().map(|check| &check.kind).collect();
@@ -188,7 +188,8 @@ fn files_are_copied_or_rendered() {
                 /b: { source: binary, mode: 0600, owner: root }\n      /c: { template: conf }\n      \
                 /{{ node.name }}: plain\n";
     let compiled = compile_in(folder.path(), "c.yaml", text.as_bytes(), None, &["local"]).unwrap();
-    let expected = "#cloud-config\nhostname: web-1\nwrite_files:\n  - path: /a\n    content: a2VlcCB7eyB0aGlzIH19Cg==\n    \
+    let expected = "#cloud-config\nhostname: web-1\nmuster:\n  prune: true\n\
+                    write_files:\n  - path: /a\n    content: a2VlcCB7eyB0aGlzIH19Cg==\n    \
                     encoding: b64\n  - path: /b\n    content: AJ+Slg==\n    encoding: b64\n    permissions: \"0600\"\n    \
                     owner: root\n  - path: /c\n    content: |\n      name = web-1\n  - path: /web-1\n    content: plain\n\
                     runcmd:\n  - echo 1\n";
@@ -334,7 +335,7 @@ fn functions_look_up_nodes() {
 #[test]
 fn a_host_name_that_is_given_stays() {
     let compiled = compiled("cluster: demo\ngroups:\n  web: { cloud_init: { hostname: www } }\n");
-    assert_eq!(rendered(&compiled, "web-1").document, "#cloud-config\nhostname: www\n");
+    assert_eq!(rendered(&compiled, "web-1").document, "#cloud-config\nmuster:\n  prune: true\nhostname: www\n");
     let empty = Members::default();
     assert!(matches!(compiled.render(&name("web-1"), &empty), Err(RenderFault::Bad(_))));
 }

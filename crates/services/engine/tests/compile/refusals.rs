@@ -2,7 +2,7 @@
 
 use super::common::{compile_beside, try_beside};
 
-const APP: &str = "cluster: shop\nedition: 2027\ngroups: { a: { recipe: app } }\n";
+const APP: &str = "cluster: shop\ngroups: { a: { recipe: app } }\n";
 const RULES: &str = "
 vars:
   text: { type: text, default: one }

@@ -103,12 +103,7 @@ impl<'a> FileGoal<'a> {
             // A plan is shown even if the result cannot be stored.
             Box::pin(rollback::check(&*opened.store, context)).await.ok();
         }
-        let mut version = VersionPlan::new(
-            History::of(&opened.name, opened.store.as_ref(), context).await?,
-            compiled,
-            extent,
-            context,
-        )?;
+        let mut version = VersionPlan::new(History::of(&opened.name, context)?, compiled, extent, context)?;
         // What a stopped rollout has left of other resources waits for `up` or `rollback`.
         let extent = if version.keeps_former() { Extent::Nodes } else { extent };
 
@@ -140,6 +135,10 @@ impl<'a> FileGoal<'a> {
         if is_preview && let Some(owner) = prepared.owner_after(opened.store.generation(&opened.name).await?) {
             let error = owner.error(&opened.name);
             context.reporter.problem(&error.to_string(), &error.hint());
+        }
+        if extent == Extent::Everything && !compiled.kept_defaults.is_empty() {
+            let values = muster_engine::compile::describe_kept(&compiled.kept_defaults);
+            context.reporter.notice(&format!("Until its file names other values, {} keeps {values}.", opened.name));
         }
         known_warnings::show(prepared.lasting_warnings(), is_preview, &opened.name, context);
         for warning in prepared.warnings() {

@@ -39,7 +39,7 @@ impl<'a> RepairGoal<'a> {
 
     pub(in crate::run) async fn plan(self, engine: &Engine, context: &Context) -> Result<RepairPlan<'a>, Failure> {
         let ClusterFile { compiled, opened } = self.cluster;
-        let history = History::of(&opened.name, opened.store.as_ref(), context).await?;
+        let history = History::of(&opened.name, context)?;
         compiled.version.map(|number| versions::require_current(&history, number)).transpose()?;
 
         let nodes = engine.plan_with(compiled, &self.overrides).await?;

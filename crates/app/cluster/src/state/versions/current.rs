@@ -1,10 +1,10 @@
 //! Stores the current version once more as single files, which one request reads.
-//!
-//! Programs before 0.4 know only these documents, and may share the state. What they write has no label.
+
+use std::collections::BTreeMap;
 
 use muster_app::error::Failure;
-use muster_engine::compile::Retained;
-use muster_store::{Documents, Reading, Revision, Write};
+use muster_engine::compile::{KeptDefaults, Retained};
+use muster_store::{Documents, Reading, Revision, StoredDocument, Write};
 use serde::{Deserialize, Serialize};
 
 use crate::file::bundle::{Bundle, Content};
@@ -16,8 +16,7 @@ const LABEL: &str = "version";
 const FILES: &str = "files/";
 
 pub(crate) struct Current {
-    /// `None` if an older program has saved it.
-    pub(crate) number: Option<u64>,
+    pub(crate) number: u64,
     pub(crate) bundle: Bundle,
 }
 
@@ -27,27 +26,35 @@ struct Label {
     reading: Reading,
     #[serde(flatten)]
     retained: Retained,
-    keeps_edition: bool,
+    kept_defaults: Option<KeptDefaults>,
 }
 
-/// `documents` are those of the cluster, and `recorded` the options in its record.
-pub(crate) fn read(documents: &Documents, recorded: &Reading) -> Result<Option<Current>, Failure> {
+/// The path of the cluster file, and all files by their paths.
+type Files = (String, BTreeMap<String, Content>);
+
+/// `documents` are those of the cluster.
+pub(crate) fn read(documents: &Documents) -> Result<Option<Current>, Failure> {
     let documents = documents.at(PREFIX);
     let all = documents.list()?;
-    let find = |name: &str| all.iter().find(|found| found.name == name);
-    let Some(main) = find(MAIN) else { return Ok(None) };
-    let main = String::from_utf8_lossy(&main.content).into_owned();
-    let label: Option<Label> = find(LABEL).map(|label| documents.parse(label)).transpose()?;
+    let Some(label) = all.iter().find(|found| found.name == LABEL) else { return Ok(None) };
+    let Label { number, reading, retained, kept_defaults } = documents.parse(label)?;
 
-    let number = label.as_ref().map(|label| label.number);
-    let retained = label.as_ref().map(|label| label.retained.clone()).unwrap_or_default();
-    let keeps_edition = label.as_ref().is_some_and(|label| label.keeps_edition);
-    let reading = label.map_or_else(|| recorded.clone(), |label| label.reading);
-    let files = all.into_iter().filter_map(|it| Some((it.name.strip_prefix(FILES)?.to_owned(), Content(it.content))));
-    Ok(Some(Current { number, bundle: Bundle { main, files: files.collect(), reading, retained, keeps_edition } }))
+    let Some((main, files)) = files_among(all) else { return Ok(None) };
+    Ok(Some(Current { number, bundle: Bundle { main, files, reading, retained, kept_defaults } }))
 }
 
-pub(super) fn has_label(documents: &Documents) -> Result<bool, Failure> {
+/// The same without the label.
+pub(crate) fn files(documents: &Documents) -> Result<Option<Files>, Failure> {
+    Ok(files_among(documents.at(PREFIX).list()?))
+}
+
+fn files_among(all: Vec<StoredDocument>) -> Option<Files> {
+    let main = String::from_utf8_lossy(&all.iter().find(|found| found.name == MAIN)?.content).into_owned();
+    let files = all.into_iter().filter_map(|it| Some((it.name.strip_prefix(FILES)?.to_owned(), Content(it.content))));
+    Some((main, files.collect()))
+}
+
+pub(crate) fn has_label(documents: &Documents) -> Result<bool, Failure> {
     Ok(documents.at(PREFIX).contains(LABEL)?)
 }
 
@@ -56,12 +63,12 @@ pub(crate) fn revision(documents: &Documents) -> Option<Revision> {
 }
 
 /// The steps that replace it, among the documents of the cluster.
-pub(super) fn writes(number: u64, bundle: &Bundle) -> Result<Vec<Write>, Failure> {
+pub(crate) fn writes(number: u64, bundle: &Bundle) -> Result<Vec<Write>, Failure> {
     let label = Label {
         number,
         reading: bundle.reading.clone(),
         retained: bundle.retained.clone(),
-        keeps_edition: bundle.keeps_edition,
+        kept_defaults: bundle.kept_defaults.clone(),
     };
     let mut writes = vec![
         Write::Trim { prefix: format!("{PREFIX}/"), keep: 0 },

@@ -3,7 +3,7 @@
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::compile::{Compiled, Retained};
-use muster_store::{ClusterRecord, Documents, Store, Write};
+use muster_store::{ClusterRecord, Documents, Write};
 use muster_types::ClusterName;
 
 use super::current;
@@ -11,6 +11,7 @@ use super::index::{Index, Version};
 use crate::context::Context;
 use crate::file::bundle::Bundle;
 
+pub(crate) const PREFIX: &str = "versions";
 const INDEX: &str = "versions/index";
 
 /// The versions of a cluster, as they were when they were read.
@@ -18,37 +19,18 @@ pub struct History {
     pub index: Index,
     cluster: ClusterName,
     documents: Documents,
-    /// The files of the latest version, if an older program has saved them. The next change stores them as a version.
-    imported: Option<Bundle>,
 }
 
 impl History {
     pub fn read(record: &ClusterRecord, context: &Context) -> Result<Self, Failure> {
-        let mut history = Self::stored(&record.name, context)?;
-        if current::has_label(&history.documents)? {
-            return Ok(history);
-        }
-
-        let saved = current::read(&history.documents, &record.reading)?;
-        if let Some(bundle) = saved.filter(|saved| saved.number.is_none()).map(|saved| saved.bundle) {
-            import(&mut history.index, &bundle);
-            history.imported = Some(bundle);
-        }
-        Ok(history)
+        Self::of(&record.name, context)
     }
 
     /// The same for a cluster that need not be recorded yet.
-    pub(crate) async fn of(cluster: &ClusterName, store: &dyn Store, context: &Context) -> Result<Self, Failure> {
-        match store.cluster(cluster).await? {
-            Some(record) => Self::read(&record, context),
-            None => Self::stored(cluster, context),
-        }
-    }
-
-    fn stored(cluster: &ClusterName, context: &Context) -> Result<Self, Failure> {
+    pub(crate) fn of(cluster: &ClusterName, context: &Context) -> Result<Self, Failure> {
         let documents = context.documents_of(cluster);
         let index = documents.json(INDEX)?.unwrap_or_default();
-        Ok(Self { index, cluster: cluster.clone(), documents, imported: None })
+        Ok(Self { index, cluster: cluster.clone(), documents })
     }
 
     pub fn version(&self, number: u64) -> Result<&Version, Failure> {
@@ -56,10 +38,7 @@ impl History {
     }
 
     pub(crate) fn bundle(&self, number: u64) -> Result<Bundle, Failure> {
-        match &self.imported {
-            Some(bundle) if number == self.index.current => Ok(bundle.clone()),
-            _ => self.documents.json(&name_of(number))?.ok_or_else(|| self.missing(number)),
-        }
+        self.documents.json(&name_of(number))?.ok_or_else(|| self.missing(number))
     }
 
     /// Needs no file outside the store.
@@ -90,21 +69,26 @@ impl History {
     pub(super) fn add(&self, bundle: &Bundle, change: impl Fn(&mut Index)) -> Result<(), Failure> {
         self.documents.update(INDEX, |found| {
             let mut index: Index = found.map(|found| self.documents.parse(&found)).transpose()?.unwrap_or_default();
-            let mut writes = Vec::new();
-            if let Some(imported) = &self.imported {
-                import(&mut index, imported);
-                writes.push(Write::json(name_of(index.current), imported)?);
-                writes.extend(current::writes(index.current, imported)?);
-            }
-
             change(&mut index);
-            writes.push(Write::json(name_of(index.latest_number()), bundle)?);
+
+            let mut writes = vec![Write::json(name_of(index.latest_number()), bundle)?];
             if !index.keeps_former() {
                 writes.extend(current::writes(index.current, bundle)?);
             }
             writes.extend(index.trim().into_iter().map(|number| Write::Remove { name: name_of(number) }));
             writes.push(Write::json(INDEX, &index)?);
             Ok((writes, ()))
+        })
+    }
+
+    /// Stores files as a new version that all nodes have, and of whose run nothing is known.
+    pub(crate) fn add_without_author(&self, bundle: &Bundle) -> Result<(), Failure> {
+        self.add(bundle, |index| {
+            let (number, base) = (index.latest_number() + 1, index.current);
+            let (digest, bytes) = (bundle.digest(), bundle.bytes());
+            index.versions.push(Version { number, base, digest, bytes, ..Version::default() });
+            index.current = number;
+            index.nodes.clear();
         })
     }
 
@@ -138,14 +122,6 @@ impl History {
     }
 }
 
-fn name_of(number: u64) -> String {
-    format!("versions/{number}")
-}
-
-fn import(index: &mut Index, bundle: &Bundle) {
-    let number = index.latest_number() + 1;
-    let base = index.current;
-    index.versions.push(Version { number, base, digest: bundle.digest(), bytes: bundle.bytes(), ..Version::default() });
-    index.current = number;
-    index.nodes.clear();
+pub(crate) fn name_of(number: u64) -> String {
+    format!("{PREFIX}/{number}")
 }

@@ -12,7 +12,7 @@ const VERSIONS_MAX: usize = 50;
 const BYTES_MAX: usize = 32 << 20;
 const CHECKOUTS_MAX: usize = 16;
 
-/// The stored list. Its first format is that of version 0.4.
+/// The stored list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
     /// The oldest comes first.
@@ -29,7 +29,7 @@ pub struct Index {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     pub number: u64,
-    /// Programs before 0.4 have recorded no author, time or program.
+    /// `None` if it was not recorded; so are the time and the program then.
     pub author: Option<String>,
     pub at: Option<Timestamp>,
     /// The release of Muster, which supplies the built-in recipes.
@@ -71,7 +71,7 @@ impl Index {
         self.versions.last()
     }
 
-    /// The oldest release of Muster whose recipes nodes may have. `None` if it is older than 0.4, or there is no version.
+    /// The oldest release of Muster whose recipes nodes may have. `None` if it was not recorded, or there is no version.
     pub fn program(&self) -> Option<&str> {
         let is_complete =
             |version: &&Version| matches!(version.result, VersionResult::Succeeded | VersionResult::Unknown);

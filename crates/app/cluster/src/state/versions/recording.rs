@@ -234,7 +234,7 @@ impl Target {
         let bundle = match compiled.version {
             Some(number) => Bundle {
                 retained: compiled.retained.clone(),
-                keeps_edition: compiled.keeps_edition,
+                kept_defaults: Some(compiled.kept_defaults.clone()),
                 ..history.bundle(number)?
             },
             None => Bundle::collect(compiled, context)?,
@@ -293,8 +293,8 @@ pub(crate) fn undoes_others(history: &History, compiled: &Compiled, context: &Co
 }
 
 /// Makes the file with which a cluster was adopted its current version. Nobody knows whether the nodes have it.
-pub(crate) async fn record_adopted(compiled: &Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
-    let history = History::of(&opened.name, opened.store.as_ref(), context).await?;
+pub(crate) fn record_adopted(compiled: &Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
+    let history = History::of(&opened.name, context)?;
     let target = Target::new(&history, compiled, context)?;
     history.add(&target.bundle, |index| {
         target.add_to(index, VersionResult::Unknown);

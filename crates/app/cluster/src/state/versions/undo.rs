@@ -23,7 +23,7 @@ const NAMED_MAX: usize = 3;
 #[schemars(rename = "UndoneVersion")]
 pub struct Undone {
     number: u64,
-    /// Null for a version that a program before 0.4 has applied.
+    /// Null if it was not recorded.
     author: Option<String>,
     at: Option<Timestamp>,
     #[serde(skip)]

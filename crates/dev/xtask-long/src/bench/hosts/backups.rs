@@ -32,7 +32,7 @@ pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
     host.replace_disk("12G");
     let ssh = format!("{{ config: {}, user: admin }}", lab.hosts.config().display());
     let file = format!(
-        "cluster: lab\nedition: 2027\nssh: {ssh}\nsecrets: {{ vault: 'command:echo a-long-password' }}\n\
+        "cluster: lab\nssh: {ssh}\nsecrets: {{ vault: 'command:echo a-long-password' }}\n\
          backup: {{ to: /data/backups, password: vault }}\n\
          groups: {{ files: {{ hosts: [a1], data: {{ homes: {{ paths: /data/homes }} }} }} }}\n"
     );

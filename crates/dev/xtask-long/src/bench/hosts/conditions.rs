@@ -87,8 +87,7 @@ fn idle_percentages(program: &Path) -> Result<[f64; 2]> {
     let ssh = format!("{{ config: {}, user: admin }}", lab.hosts.config().display());
     let group =
         format!("{{ hosts: ['a[1-{HOSTS}]'], units: {{ nginx: {{}} }}, data: {{ site: {{ paths: /data }} }} }}");
-    lab.sandbox
-        .write("cluster.yaml", &format!("cluster: lab\nedition: 2027\nssh: {ssh}\ngroups: {{ web: {group} }}\n"));
+    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\nssh: {ssh}\ngroups: {{ web: {group} }}\n"));
     lab.sandbox.start(&["up", "--yes"]).wait_within(LIMIT).success();
 
     let alone = busiest_agent(&lab)?;

@@ -206,7 +206,7 @@ impl Args {
             deploy.push("server.shell(commands=['true'])".to_owned());
         }
         let ssh = json!({ "config": lab.hosts.config() });
-        let cluster = json!({ "cluster": "lab", "edition": 2027, "ssh": ssh, "groups": { "all-hosts": group } });
+        let cluster = json!({ "cluster": "lab", "ssh": ssh, "groups": { "all-hosts": group } });
         lab.sandbox.write("cluster.yaml", &cluster.to_string());
         lab.sandbox.write("site.yml", &json!([{ "hosts": "all", "gather_facts": false, "tasks": tasks }]).to_string());
         lab.sandbox.write("deploy.py", &deploy.join("\n"));

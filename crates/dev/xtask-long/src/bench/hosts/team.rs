@@ -66,8 +66,7 @@ fn lab(program: &Path) -> Result<Lab> {
 
     let ssh = "{ sudo_password: sudo }\nsecrets: { sudo: { command: printenv MUSTER_SUDO_PASSWORD } }";
     let group = format!("{{ hosts: ['a[1-{HOSTS}]'], files: {{ /etc/motd: Welcome }} }}");
-    lab.sandbox
-        .write("cluster.yaml", &format!("cluster: lab\nedition: 2027\nssh: {ssh}\ngroups: {{ node: {group} }}\n"));
+    lab.sandbox.write("cluster.yaml", &format!("cluster: lab\nssh: {ssh}\ngroups: {{ node: {group} }}\n"));
     let steps = "$MUSTER up --yes && $MUSTER state move ssh://a1 --yes && \
                  $MUSTER context add far --server ssh://far && $MUSTER context use far && $MUSTER up";
     lab.shell(steps, HOSTS).success();

@@ -52,7 +52,7 @@ pub(in crate::bench) fn run(&Args { runs, nodes }: &Args, program: &Path) -> Res
 
 fn file(nodes: u32, rollout: bool, run: u32) -> String {
     format!(
-        "cluster: bench\nedition: 2027\ngroups:\n  node:\n    count: {nodes}\n    rollout: {rollout}\n    \
+        "cluster: bench\ngroups:\n  node:\n    count: {nodes}\n    rollout: {rollout}\n    \
          files: {{ /etc/message: run {run} {rollout} }}\n    health: {{ command: test -s /etc/message }}\n"
     )
 }

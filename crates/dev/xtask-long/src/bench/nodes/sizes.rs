@@ -81,7 +81,7 @@ impl Cluster {
     fn edit(&mut self) {
         self.version += 1;
         let group = format!("count: {}, files: {{ /etc/message: '{}' }}", self.nodes, self.version);
-        let file = format!("cluster: sizes\nedition: 2027\nprovider: simulated\ngroups: {{ node: {{ {group} }} }}\n");
+        let file = format!("cluster: sizes\nprovider: simulated\ngroups: {{ node: {{ {group} }} }}\n");
         self.sandbox.write("cluster.yaml", &file);
     }
 

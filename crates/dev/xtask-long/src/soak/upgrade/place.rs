@@ -108,9 +108,9 @@ impl UpgradeSetup {
         self.write(FILE);
     }
 
-    /// Writes the file with the edition, and with this path in the place of `/etc/message`.
-    pub(super) fn write_with_edition(&self, path: &str) {
-        self.write(&format!("edition: 2027\n{}", FILE.replace("/etc/message", path)));
+    /// Writes the file with this path in the place of `/etc/message`.
+    pub(super) fn write_with_path(&self, path: &str) {
+        self.write(&FILE.replace("/etc/message", path));
     }
 
     fn write(&self, file: &str) {

@@ -38,7 +38,7 @@ fn a_lost_key_returns_and_a_stored_password_goes_to_its_owners_account() {
     let (ann, bob) = (site.person("ann"), site.person("bob"));
     let describe = |text: &str| {
         for person in [&ann, &bob] {
-            let top = "cluster: lab\nedition: 2027\nssh: { sudo_password: sudo }\nsecrets: { sudo: file:password }";
+            let top = "cluster: lab\nssh: { sudo_password: sudo }\nsecrets: { sudo: file:password }";
             let groups = format!("{{ node: {{ hosts: [n1, n2], files: {{ /etc/motd: {text} }} }} }}");
             person.laptop.write("cluster.yaml", &format!("{top}\ngroups: {groups}\n"));
             person.laptop.write("password", &person.password());

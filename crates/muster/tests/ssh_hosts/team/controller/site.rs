@@ -87,7 +87,7 @@ impl Person {
 
     /// Writes the cluster file with these keys for the group `node`.
     pub(super) fn describe(&self, group: &str) {
-        self.laptop.write("cluster.yaml", &format!("cluster: lab\nedition: 2027\ngroups: {{ node: {{ {group} }} }}\n"));
+        self.laptop.write("cluster.yaml", &format!("cluster: lab\ngroups: {{ node: {{ {group} }} }}\n"));
     }
 
     /// Runs commands in a terminal, answers yes, and gives the person's password.

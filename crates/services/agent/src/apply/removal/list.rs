@@ -16,7 +16,7 @@ use crate::apply::steps::Machine;
 const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
 const KEPT_MAX: usize = 5000;
-pub(super) const NOT_PRUNED: &str = "it left a file without `edition: 2027` or `prune`";
+pub(super) const NOT_PRUNED: &str = "it left the file while `prune` was off";
 const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
 const FOR_DATA: &str = "the data on this machine may need it";
 

@@ -22,6 +22,7 @@ use super::context::Origin;
 use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
 use super::from_recipe::named_values::{Conditions, Entries};
 use super::handlers::handlers;
+use super::kept_defaults::{KeptInGroup, KeptValues, UsedRole};
 use super::render::variables::{self, Early, LateVariables};
 use super::{DeclaredData, NodeValues, OwnerTask, RecipeSettings};
 
@@ -71,6 +72,7 @@ pub(super) struct FromRecipes {
     pub(super) declared_vars: BTreeSet<String>,
     /// The variables that the recipes declare, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
+    pub(super) kept_defaults: KeptInGroup,
 }
 
 /// The inputs from the cluster file.
@@ -82,7 +84,7 @@ pub(super) struct RecipeInputs<'a> {
     pub(super) groups: &'a [&'a str],
     /// Whether only the recipes use the group's variables.
     pub(super) lone: bool,
-    pub(super) has_edition_defaults: bool,
+    pub(super) kept_values: &'a KeptValues,
 }
 
 /// Reads the settings of the group's recipes, and checks its variables. `recipes` are those of its list that can be read.
@@ -119,11 +121,8 @@ pub(super) fn from_recipes(
         let needs = needs(function, &reference.value);
         let mut own = OfRecipe { origin: Some(origin(function.recipe, &needs)), ..OfRecipe::default() };
         own.named_values = conditions.prepare(function, out);
-        let defaults = if inputs.has_edition_defaults {
-            function.edition_defaults(reference.span)
-        } else {
-            function.defaults(reference.span)
-        };
+        let used = UsedRole { function, role: reference.value.role.as_deref(), vars: inputs.vars };
+        let defaults = inputs.kept_values.defaults_of(used, reference.span, &mut all.kept_defaults);
         for vars in inputs.vars {
             let (merged, late) =
                 variables::resolve(&defaults.merged(&vars_of(&function.recipe.name, vars)), early, out);

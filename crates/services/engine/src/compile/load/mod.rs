@@ -76,6 +76,11 @@ impl<'a> Loader<'a> {
         self.recipes.values().flatten()
     }
 
+    /// Whether the file's folder has no recipe of this name.
+    pub(super) fn is_built_in(&self, name: &str) -> bool {
+        !self.folders.main().join(RECIPES).join(name).is_dir()
+    }
+
     fn read_recipe(
         &self,
         name: &Spanned<String>,

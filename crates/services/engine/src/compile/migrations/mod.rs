@@ -1,7 +1,8 @@
-//! Recognises what releases up to 0.3 have made of a cluster file, so that an upgrade replaces no machine.
+//! Recognises what earlier releases have made of a cluster file, so that an upgrade replaces no machine and disturbs none.
 //!
-//! Neither part can run once when the state is converted: each needs the compiled file, and what nodes or providers report.
+//! These parts cannot only run when the state is converted: each needs the compiled file, and what nodes, providers or backups report.
 
+pub(super) mod edition;
 mod machine_hashes;
 mod template_rules;
 

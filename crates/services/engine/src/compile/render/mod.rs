@@ -225,9 +225,9 @@ impl Compiled {
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
         let span = self.spec.name.span;
-        let mut merged = Tree { node: Node::Map(Vec::new()), span };
-        if self.spec.defaults.prune {
-            merged = Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span);
+        let mut merged = super::document_defaults(span);
+        if let Some(part) = group.kept_defaults.document_part(span) {
+            merged = merge::merge(merged, part, out);
         }
         let index = group.index_of(name);
         let mut parts = Vec::new();

@@ -29,7 +29,7 @@ pub struct Settings {
     pub mtu: u16,
     /// Where the hubs are reached from outside, in the order of their nodes.
     pub endpoints: Vec<String>,
-    /// Whether hubs in a cloud get public addresses that outlast a stop; `None`: as the edition says. Not stored, since each
+    /// Whether hubs in a cloud get public addresses that outlast a stop; `None`: the default. Not stored, since each
     /// hub has its own record.
     #[serde(skip)]
     pub fixed_address: Option<bool>,
@@ -93,7 +93,7 @@ impl Section for VpnSection {
                 },
                 "fixed_address": {
                     "type": "boolean",
-                    "description": "Whether hubs on EC2 get an Elastic IP address, which outlasts a stop; default: true with `edition: 2027`, unless `endpoint` is set",
+                    "description": "Whether hubs on EC2 get an Elastic IP address, which outlasts a stop; default: true, unless `endpoint` is set",
                     "examples": [true],
                 },
                 "endpoint": {

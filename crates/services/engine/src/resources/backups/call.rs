@@ -82,7 +82,11 @@ pub(super) async fn in_run(
                 let cause = key.map_or(fault.cause.clone(), |key| format!("{key}: {fault}"));
                 result = result.and(Err(Fault { cause, ..fault }));
             }
-            Message::Prepared { .. } | Message::Backup(_) | Message::Secret { .. } | Message::LoadHasBegun => {
+            Message::Prepared { .. }
+            | Message::Backup(_)
+            | Message::Chosen(_)
+            | Message::Secret { .. }
+            | Message::LoadHasBegun => {
                 others.push(message);
             }
         }

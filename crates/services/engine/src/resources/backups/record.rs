@@ -7,6 +7,7 @@ use muster_store::{Store, StoreError};
 use muster_types::{ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::compile::KeptDefaults;
 use crate::{EngineConfig, EngineError};
 
 /// Among the documents of the cluster.
@@ -22,6 +23,9 @@ pub(in crate::resources) struct BackupRecord {
     /// Why the last run could not prepare these nodes.
     pub(super) failures: BTreeMap<NodeName, Fault>,
     pub(super) restores: BTreeMap<NodeName, PendingRestore>,
+    /// The values with which the backups of these restores were made, and which the cluster did not have.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) kept_defaults: KeptDefaults,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +49,12 @@ pub(super) struct PendingRestore {
 /// The nodes whose repositories the last run could not prepare.
 pub fn unprepared(store: &dyn Store, cluster: &ClusterName) -> Result<BTreeMap<NodeName, Fault>, StoreError> {
     Ok(store.documents().cluster(cluster).json::<BackupRecord>(NAME)?.unwrap_or_default().failures)
+}
+
+/// The values that an unfinished restore needs in place of the defaults. `documents` are those of the cluster.
+pub fn restored_defaults(documents: &muster_store::Documents) -> Result<KeptDefaults, StoreError> {
+    let record = documents.json::<BackupRecord>(NAME)?.filter(|record| !record.restores.is_empty());
+    Ok(record.map(|record| record.kept_defaults).unwrap_or_default())
 }
 
 /// Whether the cluster has ever prepared a repository.

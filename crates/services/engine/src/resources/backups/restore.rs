@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_backup::{Message, Order, RestoreOrder, RestoreStage, key_digests, shown_time};
+use muster_backup::{ChosenBackup, Message, Order, RestoreOrder, RestoreStage, key_digests, shown_time};
 use muster_cloudinit::{Purpose, parse_document};
 use muster_pki::Secrets;
 use muster_plan::ResourceVerb;
@@ -12,7 +12,7 @@ use super::call::{in_run, status_of};
 use super::record::{BackupRecord, PendingRestore, key_of};
 use super::repositories::{Occasion, needs_preparation, prepare};
 use crate::EngineError;
-use crate::compile::{BackupTarget, Rendered};
+use crate::compile::{BackupTarget, KeptDefaults, Rendered, describe_kept};
 use crate::inspect::held_data::absent_data;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
@@ -61,9 +61,15 @@ impl NodeRestore {
         let (messages, result) = self.call(node, RestoreStage::Files).await?;
         let record = BackupRecord::read(run.config, &node.record.cluster)?;
         let known = record.repositories.get(&key_of(&target.repository(&desired.group, None), node.name()));
+        let is_unknown = |time| known.is_none_or(|known| known.since > time);
+        if node.record.document_hash.is_none() {
+            let chosen = messages.iter().filter_map(|it| if let Message::Chosen(it) = it { Some(it) } else { None });
+            let chosen: Vec<&ChosenBackup> = chosen.filter(|backup| is_unknown(backup.time)).collect();
+            take_defaults(node, &record, &target.missing_defaults(&desired.group, &chosen))?;
+        }
         let times =
             messages.iter().filter_map(|it| if let Message::Backup(backup) = it { Some(backup.time) } else { None });
-        if let Some(time) = times.min().filter(|time| known.is_none_or(|known| known.since > *time)) {
+        if let Some(time) = times.min().filter(|time| is_unknown(*time)) {
             take_secrets(node, &target, &messages)?;
             let message = format!(
                 "the state is newer than the backup of {}, so it knows no revocations after that: repeat `muster access end` \
@@ -94,6 +100,9 @@ impl NodeRestore {
         node.run.hold.check()?;
         Ok(BackupRecord::update(node.run.config, &node.record.cluster, |record| {
             record.restores.retain(|_, pending| pending.id != self.0.id);
+            if record.restores.is_empty() {
+                record.kept_defaults.clear();
+            }
         })?)
     }
 
@@ -128,6 +137,20 @@ fn failed(node: &mut NodeRun<'_>, fault: &muster_backup::Fault) -> Stop {
     node.tries = Tries::new(None);
     let hint = format!("{}; then run the command again", fault.remedy);
     Fault::new(format!("its restore has failed: {fault}"), hint).into()
+}
+
+/// Stops the node before its software sees data that was made with other settings. The next plan has those settings.
+fn take_defaults(node: &mut NodeRun<'_>, record: &BackupRecord, missing: &KeptDefaults) -> Result<(), Stop> {
+    // A value that is recorded and still missing is one that the file has replaced.
+    if missing.keys().all(|key| record.kept_defaults.contains_key(key)) {
+        return Ok(());
+    }
+    node.run.hold.check()?;
+    BackupRecord::update(node.run.config, &node.record.cluster, |record| record.kept_defaults.extend(missing.clone()))?;
+
+    node.tries = Tries::new(None);
+    let message = format!("its backups were made with {}, which this plan lacks", describe_kept(missing));
+    Err(Fault::new(message, "the next plan has these values, and continues the restore").into())
 }
 
 /// A new state has generated other secrets than those that the data needs. The next plan gives the former ones to all nodes.

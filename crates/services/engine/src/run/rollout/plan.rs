@@ -92,7 +92,7 @@ impl Engine {
 }
 
 pub(crate) fn settings(file: &Compiled, group: &GroupName) -> RolloutSpec {
-    file.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(file.spec.defaults.rollout))
+    file.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(true))
 }
 
 fn changes_existing(action: &Action) -> bool {

@@ -11,7 +11,6 @@ use crate::team::controller::lab_guides::copy_recipes;
 use crate::team::controller::site::{Person, Site};
 
 const FILE: &str = r#"cluster: lab
-edition: 2027
 vars:
   users:
     - { name: ada, uid: 2001, ssh_authorized_keys: ["KEY"] }

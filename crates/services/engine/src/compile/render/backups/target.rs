@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use muster_backup::{Access, BackupSection, Repository, Served, Server, Settings, Target};
+use muster_backup::{Access, BackupSection, ChosenBackup, Repository, Served, Server, Settings, Target};
 use muster_pki::{derived_secret, derived_ssh_key, ssh_public_key, stretched_password};
 use muster_types::{GroupName, NodeName, Redacted};
 use parking_lot::Mutex;
 
-use crate::compile::Compiled;
+use crate::compile::{Compiled, KeptDefaults};
 
 /// How many former passwords of the user may still have a key in a repository.
 const FORMER_PASSWORDS_MAX: usize = 3;
@@ -45,6 +45,23 @@ impl BackupTarget<'_> {
         let former = self.file.secrets.former_values(&self.settings.password).filter(|former| **former != current);
         let with_derived = |former: &Redacted<String>| [former.clone(), self.password_from(former, group)];
         former.take(FORMER_PASSWORDS_MAX).flat_map(with_derived).collect()
+    }
+
+    /// The kept defaults with which these backups of a group were made, and which the cluster does not have.
+    pub(crate) fn missing_defaults(&self, group: &GroupName, backups: &[&ChosenBackup]) -> KeptDefaults {
+        let mut values = KeptDefaults::new();
+        for backup in backups {
+            let paths = backups.iter().flat_map(|backup| &backup.paths);
+            values.extend(backup.kept_defaults.clone().unwrap_or_else(|| self.file.former_defaults.of_backups(paths)));
+        }
+
+        // A node that somebody has broken into must not set values of other recipes, or have templates rendered.
+        let recipes = self.file.spec.group(group).map_or(&[][..], |group| &group.recipes);
+        let is_own = |key: &str| recipes.iter().any(|recipe| key.split('/').next() == Some(&recipe.value.name));
+        values.retain(|key, value| {
+            is_own(key) && !muster_doc::read::is_template(value) && !self.file.kept_defaults.contains_key(key)
+        });
+        values
     }
 
     /// Whether Muster generates this secret of a recipe.

@@ -142,7 +142,7 @@ impl File {
     pub(super) fn compile(&self, cloud: &FakeCloud) -> Compiled {
         let present = Group::ALL.into_iter().filter(|group| self.layout.count(*group) > 0);
         let groups: BTreeMap<&str, Value> = present.map(|group| (group.name(), self.group(group))).collect();
-        let text = json!({ "cluster": CLUSTER, "edition": 2027, "provider": "fake", "groups": groups }).to_string();
+        let text = json!({ "cluster": CLUSTER, "provider": "fake", "groups": groups }).to_string();
 
         let source = Source { path: "cluster.yaml".to_owned(), text: text.into_bytes(), folder: "/nonexistent".into() };
         let factories: [Arc<dyn Factory>; 1] = [Arc::new(FakeFactory::new(cloud))];

@@ -1,0 +1,22 @@
+//! Makes a numbered version of the files that versions up to 0.3 have saved.
+
+use muster_app::error::Failure;
+use muster_engine::compile::Retained;
+use muster_store_sql::migrations::StoredCluster;
+
+use crate::context::Context;
+use crate::file::bundle::Bundle;
+use crate::state::versions::{History, current};
+
+pub(super) fn add_version(cluster: &mut StoredCluster, context: &Context) -> Result<(), Failure> {
+    let record = &cluster.record;
+    let documents = context.documents_of(&record.name);
+    if current::has_label(&documents)? {
+        return Ok(());
+    }
+    let Some((main, files)) = current::files(&documents)? else { return Ok(()) };
+
+    let reading = record.reading.clone();
+    let bundle = Bundle { main, files, reading, retained: Retained::default(), kept_defaults: None };
+    History::read(record, context)?.add_without_author(&bundle)
+}

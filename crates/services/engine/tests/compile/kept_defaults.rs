@@ -1,0 +1,178 @@
+//! Tests that all files have the same defaults, and which values an older cluster keeps in their place.
+
+use std::sync::Arc;
+
+use muster_api::NodeFacts;
+use muster_engine::DesiredState as _;
+use muster_engine::compile::{
+    Compiled, FormerDefaults, KeptDefaults, NodeValues, Options, Retained, Source, compile_retaining, kept_in_document,
+};
+use muster_provider::Factory;
+
+use super::common::{Named, compiled, members, name, refused};
+
+const SLURM: &str = "cluster: lab
+groups:
+  head: { recipe: [baseline, slurm/head], image: debian-12 }
+  compute: { recipe: slurm/compute, image: debian-12, local: { subnet: 10.9.0.0/24 } }
+";
+const APP: &str = "cluster: shop\ngroups: { a: { recipe: app/front }, b: { recipe: app/back } }\n";
+const RECIPE: &str = "
+vars:
+  mode: { type: text, default: old, edition_default: new }
+  other: { type: text, default: plain }
+cloud_init: { runcmd: ['echo {{ vars.mode }} {{ vars.size }}'] }
+roles:
+  front: { vars: { size: { type: number, default: 1, edition_default: 10 } } }
+  back: { vars: { size: { type: number, default: 2, edition_default: 20 } } }
+";
+
+/// A folder with the recipe `app`.
+struct Checkout(tempfile::TempDir);
+
+impl Checkout {
+    fn new() -> Self {
+        let checkout = Self(tempfile::tempdir().expect("a folder"));
+        checkout.write("recipes/app/recipe.yaml", RECIPE);
+        checkout
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        let path = self.0.path().join(path);
+        fs_err::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        fs_err::write(path, text).expect("a file");
+    }
+
+    fn source(&self, text: &str) -> Source {
+        Source { path: "cluster.yaml".to_owned(), text: text.into(), folder: self.0.path().to_owned() }
+    }
+
+    fn former(&self, text: &str) -> KeptDefaults {
+        FormerDefaults::read(&self.source(text), &[]).of_applied_file()
+    }
+
+    fn compile(&self, text: &str, kept: &KeptDefaults) -> Compiled {
+        let factories: [Arc<dyn Factory>; 1] = [Arc::new(Named("local"))];
+        let options =
+            Options { provider: None, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+        compile_retaining(self.source(text), &options, &Retained::default(), kept).unwrap_or_else(|rejected| {
+            panic!("{}", muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100))
+        })
+    }
+}
+
+fn document(file: &Compiled, node: &str) -> String {
+    let mut joined = members(file);
+    for member in joined.0.values_mut() {
+        member.facts = Some(NodeFacts::default());
+        member.values = NodeValues::placeholders("value");
+    }
+    file.render(&name(node), &joined).expect("all nodes have joined").document
+}
+
+fn values(entries: &[(&str, &str)]) -> KeptDefaults {
+    entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+fn of_slurm() -> KeptDefaults {
+    values(&[("slurm/homes", "local"), ("slurm/node_names", "cluster"), ("slurm/production", "false")])
+}
+
+#[test]
+fn the_edition_is_accepted_and_has_no_effect() {
+    let (plain, with_key) = (compiled(SLURM), compiled(&format!("edition: 2027\n{SLURM}")));
+    for node in ["head-1", "compute-1"] {
+        assert_eq!(document(&plain, node), document(&with_key, node));
+    }
+    assert_eq!(plain.warnings.len(), with_key.warnings.len());
+    assert!(refused(&format!("edition: 2028\n{SLURM}"))[0].hint.contains("no effect"));
+}
+
+#[test]
+fn the_shortest_file_has_the_safe_defaults() {
+    let file = compiled(SLURM);
+    assert!(file.spec.confirm_undo);
+    let head = document(&file, "head-1");
+    for text in ["prune: true", "production=yes", "/home - 0755"] {
+        assert!(head.contains(text), "no `{text}`");
+    }
+
+    let opens_slurm = |document: &str| document.lines().any(|line| line.contains("dport") && line.contains("6817"));
+    assert!(!opens_slurm(&head));
+    assert!(opens_slurm(&document(&compiled(&format!("{SLURM}vars: {{ close_internal_ports: false }}")), "head-1")));
+}
+
+#[test]
+fn only_a_file_without_the_edition_had_other_defaults() {
+    let checkout = Checkout::new();
+    assert_eq!(checkout.former(SLURM), of_slurm());
+    let gluster =
+        "cluster: a\nssh: { user: root }\nvpn: { hub: s }\ngroups: { s: { recipe: gluster/server, hosts: [a, b] } }";
+    assert_eq!(checkout.former(gluster), values(&[("gluster/acl", "false"), ("vpn.fixed_address", "false")]));
+    assert_eq!(checkout.former(APP), values(&[("app/mode", "old"), ("app/front/size", "1"), ("app/back/size", "2")]));
+    assert!(!checkout.former(&format!("{SLURM}vars: {{ production: true }}")).contains_key("slurm/production"));
+
+    checkout.write("common.yaml", "edition: 2027");
+    for line in ["edition: 2027", "include: [common.yaml]"] {
+        assert_eq!(checkout.former(&format!("{line}\n{SLURM}")), values(&[]), "{line}");
+    }
+    assert_eq!(checkout.former("cluster: [").len(), 5, "unknown is not absent");
+
+    checkout.write("recipes/gluster/recipe.yaml", "vars: { acl: { type: bool, default: true } }");
+    assert_eq!(checkout.former("cluster: a\ngroups: { s: { recipe: gluster } }"), values(&[]));
+}
+
+#[test]
+fn a_kept_value_stands_until_the_file_names_another_for_all_nodes() {
+    let checkout = Checkout::new();
+    assert!(document(&checkout.compile(APP, &values(&[])), "a-1").contains("echo new 10"));
+
+    let kept = checkout.former(APP);
+    let file = checkout.compile(APP, &kept);
+    assert!(document(&file, "a-1").contains("echo old 1"));
+    assert!(document(&file, "b-1").contains("echo old 2"));
+    assert_eq!(kept_in_document(&document(&file, "b-1")), values(&[("app/mode", "old"), ("app/back/size", "2")]));
+
+    let keeps_mode = |text: &str| checkout.compile(text, &kept).kept_defaults.contains_key("app/mode");
+    assert!(keeps_mode(&format!("{APP}vars: {{ mode: old }}")));
+    assert!(keeps_mode(&APP.replace("app/front", "app/front, vars: { mode: new }")));
+    assert!(!keeps_mode(&format!("{APP}vars: {{ app/mode: new }}")));
+    assert!(!keeps_mode("cluster: shop\ngroups: { a: {} }"));
+}
+
+#[test]
+fn kept_values_change_no_machine() {
+    let checkout = Checkout::new();
+    let hashes = |kept: &KeptDefaults| -> Vec<String> {
+        let nodes = checkout.compile(SLURM, kept).desired(&[].into(), &[].into());
+        nodes.into_iter().map(|node| node.machine_hash).collect()
+    };
+    assert_eq!(hashes(&of_slurm()), hashes(&values(&[])));
+}
+
+#[test]
+fn a_hub_keeps_its_changing_address_until_the_file_asks_for_a_fixed_one() {
+    let checkout = Checkout::new();
+    let text = "cluster: net\nvpn: { hub: gate }\ngroups: { gate: {} }";
+    let kept = checkout.former(text);
+    let is_fixed = |file: &Compiled| file.vpn().and_then(|settings| settings.fixed_address);
+    assert_eq!(is_fixed(&checkout.compile(text, &values(&[]))), Some(true));
+    assert_eq!(is_fixed(&checkout.compile(text, &kept)), Some(false));
+
+    let asking = checkout.compile(&text.replace("hub: gate", "hub: gate, fixed_address: true"), &kept);
+    assert_eq!(is_fixed(&asking), Some(true));
+    assert_eq!(asking.kept_defaults, values(&[]));
+}
+
+#[test]
+fn the_documents_of_nodes_tell_their_values_whatever_the_file_says_now() {
+    let checkout = Checkout::new();
+    let older = format!("{SLURM}vars: {{ homes: local, production: false }}");
+    let older = document(&compiled(&older), "compute-1").replace("prune: true", "keep_going: false");
+    let newer = document(&compiled(SLURM), "compute-1");
+    for text in [SLURM.to_owned(), format!("edition: 2027\n{SLURM}")] {
+        let former = checkout.compile(&text, &values(&[])).former_defaults;
+        assert_eq!(former.of_documents(&[&older]), of_slurm());
+        assert_eq!(former.of_documents(&[&newer]), values(&[]));
+    }
+}
