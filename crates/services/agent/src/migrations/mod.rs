@@ -1,7 +1,7 @@
 //! Converts what agents of earlier releases have stored on this node. Each migration runs once, when the agent starts.
 //!
-//! An upgrade restores the former agent if the new one fails. For that it runs, in the state folder,
-//! `cp -a before-migration/. . && rm -r before-migration migrated`. So a migration follows three rules:
+//! An upgrade restores the former agent if the new one fails. For that it copies the content of `before-migration` over
+//! the state folder, and deletes that folder and the file `migrated`. So a migration follows three rules:
 //!
 //! - It changes files that the former agent reads only after [`Node::keep_original`], and deletes nothing.
 //! - It can be repeated after a kill, and after the former agent has worked on the node again.

@@ -1,5 +1,5 @@
 //! Asks a machine what steps would change. An agent answers from the observation with which it applies them; a host
-//! without one runs scripts.
+//! without one, or whose agent awaits its upgrade, runs scripts.
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ impl Comparison<'_> {
     /// The agent of the machine that the node will have, if it can observe steps.
     pub(super) fn current_agent(&self, node: &DesiredNode, verb: Verb) -> Option<Arc<dyn AgentLink>> {
         let address = self.prepared.observation.machine(&node.name)?.addresses.first()?;
-        let answers = self.prepared.replies.get(&node.name)?.is_ok();
+        let status = self.prepared.replies.get(&node.name)?.as_ref().ok()?;
         let stays = !matches!(verb, Verb::Create | Verb::Replace);
-        (answers && stays).then(|| self.engine.config.links.node(&node.name, *address))
+        (status.speaks_protocol() && stays).then(|| self.engine.config.links.node(&node.name, *address))
     }
 
     async fn ask(&self, link: &Arc<dyn AgentLink>, request: &ObserveRequest) -> Result<Observed, String> {
