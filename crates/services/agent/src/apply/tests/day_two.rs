@@ -151,7 +151,9 @@ async fn access_from_an_earlier_version_is_revoked_and_a_failure_is_repeated() {
     let agent = node.agent();
     agent.apply("users: [{name: old, groups: [adm], sudo: ALL=(ALL) ALL, ssh_authorized_keys: [ssh-rsa A]}]").await;
     agent.end().await;
-    fs_err::remove_file(node.state_dir().join("apply/grants")).unwrap();
+    for name in ["apply/grants", "migrated"] {
+        fs_err::remove_file(node.state_dir().join(name)).unwrap();
+    }
     let (keys, moved) = (node.root().join("home/old/.ssh/authorized_keys"), node.root().join("moved"));
     fs_err::rename(&keys, &moved).unwrap();
     fs_err::create_dir(&keys).unwrap();

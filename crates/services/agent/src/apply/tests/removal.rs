@@ -238,6 +238,9 @@ async fn files_of_a_version_without_records_are_kept() {
     agent.apply(&files(&["/a", "/b"])).await;
     agent.end().await;
     fs_err::remove_dir_all(node.root().join("var/lib/muster/apply/changes")).unwrap();
+    for name in ["apply/removed.json", "migrated"] {
+        fs_err::remove_file(node.state_dir().join(name)).unwrap();
+    }
 
     let agent = node.agent();
     agent.prune("write_files: [{path: /b, content: edited}]").await;
