@@ -12,7 +12,7 @@ pub struct NodeData {
     /// For claims whose places depend on variables: a hash of the places that were examined.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub places: BTreeMap<String, String>,
-    /// By name. `None`: not known, because the machine was adopted or created by version 0.2.
+    /// By name. `None`: not known, because the machine was adopted, or its volumes were not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<BTreeMap<String, VolumeIdentity>>,
     /// A copy of the agent's record, which outlives a reinstallation.

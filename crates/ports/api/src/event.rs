@@ -43,7 +43,7 @@ pub enum EventBody {
     Ordered {
         by: String,
         plan: String,
-        /// The same as `by`, for programs. Missing in events of versions before 0.4.0.
+        /// The same as `by`, for programs. Missing if it was not recorded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         process: Option<OrderingProcess>,
     },

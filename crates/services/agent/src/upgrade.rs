@@ -119,6 +119,11 @@ impl Upgrade {
     }
 }
 
+/// Whether a process that outlives agents may keep running under this one.
+pub(crate) fn is_current(release: &str) -> bool {
+    release == muster_types::upgrade::RELEASE
+}
+
 fn is_same_file(one: &Path, other: &Path) -> bool {
     let identity = |path| fs_err::metadata(path).ok().map(|found| (found.dev(), found.ino()));
     identity(one) == identity(other)

@@ -301,7 +301,7 @@ impl Store {
     fn install(&self, record: &LayerRecord, text: &[u8], layer: &Path) -> io::Result<()> {
         muster_stdx::write_atomic(&layer.join(RECORD), text, 0o644)?;
         nix::unistd::syncfs(fs_err::File::open(layer)?.file())?;
-        // There may be a layer in the format of an older version.
+        // There may be a layer in another format.
         self.unpublish(&record.id)?;
         fs_err::rename(layer, self.layer(&record.id))?;
         fs_err::File::open(self.folder.join("layers"))?.sync_all()

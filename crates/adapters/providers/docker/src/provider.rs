@@ -148,7 +148,7 @@ impl Provider for Docker {
         labels.push(if tags.is_empty() { format!("{SCOPE}={}", self.scope().id) } else { MACHINE.to_owned() });
         let found = list(engine, &labels).await.map_err(failed("list"))?;
         let ours = found.iter().filter(|listed| listed.is_machine() && listed.carries(tags));
-        // Backups of older versions lack the record, and the id that is derived here may be another one.
+        // A restored state may lack the record, and the id that is derived here may be another one.
         if !tags.is_empty()
             && let Some(id) = ours.clone().find_map(|listed| listed.label(SCOPE))
         {

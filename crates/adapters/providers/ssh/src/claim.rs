@@ -19,7 +19,7 @@ pub(crate) struct Claim {
     pub(crate) token: ClientToken,
     pub(crate) tags: Tags,
     pub(crate) since: Timestamp,
-    /// The id of the machine; older versions did not store it.
+    /// The id of the machine, if it was recorded.
     #[serde(default)]
     pub(crate) id: Option<MachineId>,
     /// The tokens of the owners from whom it was taken over.

@@ -57,7 +57,7 @@ inherit() {
 }
 
 # Whether a configuration has been applied, or an earlier one has left something.
-# Agents before version 0.3 wrote `made` and `files`.
+# The migrations of `restore-host` read `made` and `files`.
 has_changes() {
     [ -d "$home/changes" ] || [ -e "$home/made" ] || [ -n "$(ls -A "$home/files" 2>/dev/null)" ] ||
         [ -e "$data/certificates.json" ] || grep -qs '"effect":' "$data/apply/removed.json" ||
@@ -70,7 +70,7 @@ undo_changes() {
     if [ -e "$home/restored" ]; then cat "$home/restored"; return; fi
     has_changes || return 0
     if ! "$program" restore-host --help >/dev/null 2>&1; then
-        echo "restoring the host needs the program muster, 0.3 or later, as $program" >&2
+        echo "restoring the host needs the program muster with that command as $program" >&2
         return 75
     fi
     # A file server that is gone blocks for ever.

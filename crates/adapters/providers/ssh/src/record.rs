@@ -25,7 +25,7 @@ pub(crate) struct Record {
     pub(crate) created_at: Timestamp,
     /// The node's address in the cluster; `None` until the host is claimed.
     pub(crate) address: Option<IpAddr>,
-    /// The host's own address in connections of `ssh`; earlier versions had only `address`.
+    /// The host's own address in connections of `ssh`, if it was recorded.
     #[serde(default)]
     pub(crate) login_address: Option<IpAddr>,
     /// The setting by which `address` was chosen.

@@ -217,7 +217,7 @@ impl Vpn {
     /// Returns when a process of this version runs the stored settings.
     async fn run(&self) -> Result<Status, String> {
         let result = match self.folder.reload().await {
-            Ok(status) if status.version == env!("CARGO_PKG_VERSION") => Ok(status),
+            Ok(status) if crate::upgrade::is_current(&status.version) => Ok(status),
             _ => self.start().await.map_err(|error| error.to_string()),
         };
         let before = std::mem::replace(&mut *self.problem.lock(), result.as_ref().err().cloned());

@@ -111,7 +111,7 @@ pub(crate) async fn remove_for_replacement(node: &mut NodeRun<'_>) -> Result<(),
     node.run.state.forget_address(node.name());
     machine::reset_record(node);
     node.record.phase = Phase::Planned;
-    // Earlier versions recorded an intent for each attempt.
+    // Several attempts may have left an intent each.
     let is_same = |other: &mut Intent| other.action == intent.action && other.machine == intent.machine;
     let tries: Vec<Intent> = node.open.extract_if(.., is_same).collect();
     for intent in tries.iter().chain([&intent]) {

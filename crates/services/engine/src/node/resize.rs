@@ -21,7 +21,7 @@ pub(crate) fn other_size<'a>(node: &DesiredNode, machine: Option<&'a Machine>, r
 
 /// `512M and 2 CPUs`
 pub(crate) fn describe(size: &Size) -> String {
-    // Earlier versions took `64M` for a machine type, which set no limit.
+    // A machine type such as `64M` sets no limit.
     let name = size.name.clone().filter(|name| !is_memory(name));
     let memory = size.memory.map(|memory| memory.to_string());
     let cpus = size.cpus.map(|cpus| format!("{cpus} CPUs"));

@@ -384,7 +384,7 @@ fn check_dropped_profiles(record: &ClusterRecord, compiled: &Compiled, context: 
     Ok(())
 }
 
-/// Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.
+/// An end without a recorded length that neither file has asked for comes from `--expires`, and stays.
 fn has_unrecorded_expires(record: &ClusterRecord, applied: Option<&Compiled>, compiled: &Compiled) -> bool {
     record.term.is_some_and(has_unknown_length)
         && compiled.spec.lifetime.expires.is_none()

@@ -156,7 +156,7 @@ impl<'a> VolumeNode<'a> {
             (Step::AddDisk(Source::Provider { .. }), None) => {
                 return Err(VolumeError::Failed { action, output: "the provider cannot add disks".to_owned() });
             }
-            // Version 0.2 let EC2 delete them with the machine.
+            // Attaching them again keeps a cloud from deleting them with the machine.
             (Step::Protect(_), Some((disks, machine))) => {
                 for disk in disks.list_disks(machine).await? {
                     if disk.name.starts_with(&format!("{volume}.")) {

@@ -155,7 +155,7 @@ fn lifted_protections(config: &EngineConfig, prepared: &Prepared) -> Vec<Resourc
     names.filter(|name| config.policy.asks_for(name)).filter(is_kept).map(lifting).collect()
 }
 
-/// The planner knows only `keep`, which a record of version 0.3 may have lost.
+/// The planner knows only `keep`, which a record with claims may lack.
 fn protected_only_by_claims(record: &NodeRecord, of_group: &DesiredNode) -> Vec<ResourceChange> {
     if record.keep || of_group.keep || record.machine.is_none() || !is_protected(record, of_group) {
         return Vec::new();

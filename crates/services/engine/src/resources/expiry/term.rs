@@ -81,7 +81,7 @@ fn length_ms(expiry: Expiry) -> Option<u64> {
     expiry.given_ms.or(expiry.file_ms)
 }
 
-/// Whether only its end is recorded, as by commit 9ac127e.
+/// Whether only its end is recorded.
 pub fn has_unknown_length(expiry: Expiry) -> bool {
     expiry.ends_at.is_some() && length_ms(expiry).is_none()
 }
