@@ -94,12 +94,13 @@ fn a_node_whose_new_agent_fails_runs_its_former_one() {
     replace_program(&today(), &program);
 
     // The upgrade ends its preparation with `sync`. This one makes the new agent look as if it had crashed at its first start.
-    let crash = "printf '#!/bin/sh\\necho it crashed >/var/lib/muster/upgrade/started' >/usr/local/bin/sync; chmod +x /usr/local/bin/sync";
+    let crash = "mount -t tmpfs programs /usr/local/bin && printf '#!/bin/sh\\necho it crashed >/var/lib/muster/upgrade/started' >/usr/local/bin/sync && \
+                 chmod +x /usr/local/bin/sync";
     sandbox.muster(&["exec", "web-1", "--", "sh", "-c", crash]).success();
     assert_prints(&sandbox.muster(&["up", "--yes"]).exits(1), "runs again: it crashed");
     assert_eq!(upgraded(&sandbox), [false, false]);
 
-    sandbox.muster(&["exec", "web-1", "--", "rm", "/usr/local/bin/sync"]).success();
+    // The mount has ended with the restart.
     sandbox.muster(&["up", "--yes"]).success();
     assert_eq!(upgraded(&sandbox), [true, true]);
     assert_has_its_data(&sandbox);

@@ -65,7 +65,7 @@ fn one_up_upgrades_the_agents_applies_an_edit_and_restarts_nothing_else() {
     let history = || ["a1", "a2"].map(|host| lab.hosts.run(host, HISTORY));
     let before = history();
 
-    assert_says(&lab.muster("status").success(), &["2 of 2", "`muster up` upgrades them"]);
+    assert_says(&lab.muster("status").success(), &["web-2  ready", "`muster up` upgrades them"]);
     lab.describe_used(&format!("{group}, files: {{ /etc/new: x }}"));
     let plan = lab.muster("plan").success();
     assert_says(&plan, &["upgrade agent on web-[1-2]", "only the agent restarts", "/etc/new"]);
