@@ -30,6 +30,14 @@ class SourceOptions(TypedDict, total=False):
     provider: str
     image: str
     profiles: Sequence[str]
+    # Changes only these nodes, such as `web-1`, `@web` or `!web-3`.
+    limit: str
+    # Restores the data of these nodes from its backups; each is `NODES` or `NODES@TIME`.
+    restore: str | Sequence[str]
+    # Restores only this data, such as `slurm/accounting`.
+    restore_data: str | Sequence[str]
+    # Creates the repositories for backups anew if the recorded ones are lost.
+    new_repository: bool
     # Files and folders that the cluster file refers to. An installed program finds them by itself.
     files: Sequence[StrPath]
     # The values of its secrets. An installed program reads them by itself.
@@ -40,6 +48,10 @@ class SourceOptions(TypedDict, total=False):
 class TemporaryOptions(SourceOptions, total=False):
     # Removes the cluster after this time, even if this process is killed.
     expires: str
+
+
+def _listed(values: str | Sequence[str]) -> list[str]:
+    return [values] if isinstance(values, str) else list(values)
 
 
 class Client:
@@ -74,8 +86,13 @@ class Client:
     def _source(self, file: StrPath, options: SourceOptions, replace: str | None = None) -> Source:
         if unknown := sorted(set(options) - set(SourceOptions.__annotations__)):
             raise TypeError(f"unexpected keyword argument '{unknown[0]}'")
-        fields = {name: options.get(name) for name in ["name", "provider", "image"]}
+        fields = {name: options.get(name) for name in ["name", "provider", "image", "limit"]}
         fields |= {"profiles": list(options.get("profiles", [])), "replace": replace}
+        fields |= {
+            "restore": _listed(options.get("restore", [])),
+            "restore_data": _listed(options.get("restore_data", [])),
+            "new_repository": options.get("new_repository", False),
+        }
         files = [os.path.abspath(path) for path in options.get("files", [])]
         on_event = options.get("on_event", self.on_event)
         return Source(self._connection, os.path.abspath(file), fields, files, options.get("secrets", {}), on_event)

@@ -29,6 +29,7 @@ class ApplyOptions(TypedDict, total=False):
     parallel: int
     drain_timeout: str
     no_drain: bool
+    no_backup: bool
 
 
 class CopyOptions(TypedDict, total=False):
@@ -123,13 +124,21 @@ class Cluster:
         history = self._run("history", {"diff": True, "version": version, "from": since})["history"]
         return [Difference(raw["path"], raw["summary"], raw["diff"]) for raw in history["differences"]["files"]]
 
-    def rollback_plan(self, version: int | None = None) -> "Plan":
+    def rollback_plan(self, version: int | None = None, *, limit: str | None = None) -> "Plan":
         """What `rollback` would do. Changes nothing."""
-        return Plan(EarlierVersion(self, version))
+        return Plan(EarlierVersion(self, {"version": version, "limit": limit}))
 
-    def rollback(self, version: int | None = None, *, yes: bool = False, **options: Unpack[ApplyOptions]) -> Run:
+    def rollback(
+        self,
+        version: int | None = None,
+        *,
+        limit: str | None = None,
+        yes: bool = False,
+        **options: Unpack[ApplyOptions],
+    ) -> Run:
         """Applies an earlier version; by default the previous one that has succeeded."""
-        return Run.of(self._run("rollback", {"version": version, "apply": options}, yes)["run"])
+        request = {"version": version, "limit": limit, "apply": options}
+        return Run.of(self._run("rollback", request, yes)["run"])
 
     def start(self, *, yes: bool = False) -> Run:
         return Run.of(self._run("start", {}, yes)["run"])
@@ -141,9 +150,10 @@ class Cluster:
         """Lists what `down` would remove. Changes nothing."""
         return Action.of_plan(self._run("down-plan", {"keep_files": keep_files})["removal"])
 
-    def down(self, *, keep_files: bool = False, give_up: bool = False) -> Run:
+    def down(self, *, keep_files: bool = False, give_up: bool = False, delete_backups: bool = False) -> Run:
         """Removes the cluster with all its data, without a question."""
-        return Run.of(self._run("down", {"keep_files": keep_files, "give_up": give_up}, yes=True).get("run", {}))
+        request = {"keep_files": keep_files, "give_up": give_up, "delete_backups": delete_backups}
+        return Run.of(self._run("down", request, yes=True).get("run", {}))
 
     def extend(self, by: str) -> None:
         """Postpones the expiry by a time such as `4h`, or `forever`."""
@@ -271,13 +281,13 @@ class EarlierVersion:
     """The source of a rollback."""
 
     cluster: Cluster
-    version: int | None
+    fields: Json
 
     def plan(self) -> Json:
-        return self.cluster._run("rollback-plan", {"version": self.version})
+        return self.cluster._run("rollback-plan", self.fields)
 
     def up(self, apply: Mapping[str, object], yes: bool) -> Cluster:
-        self.cluster._run("rollback", {"version": self.version, "apply": apply}, yes)
+        self.cluster._run("rollback", {**self.fields, "apply": apply}, yes)
         return self.cluster
 
 

@@ -60,7 +60,7 @@ class Version:
     """A configuration that was applied to a cluster."""
 
     number: int
-    # Author and time are None if a program before 0.4 has applied it.
+    # Author and time are None if they were not recorded.
     author: str | None
     at: datetime | None
     commit: str | None

@@ -78,6 +78,32 @@ def test_versions_are_listed_and_restored_through_a_controller(controller):
         cluster.down()
 
 
+def test_limits_and_restores_reach_a_controller(controller):
+    def describe(release):
+        Path("cluster.yaml").write_text(FILE.replace("count: 1..3", f"files: {{ /etc/release: {release} }}, count: 2"))
+
+    with muster.connect(**controller) as client:
+        describe("one")
+        cluster = client.up()
+
+        def releases():
+            return [result.stdout for result in cluster.exec("@web", ["cat", "/etc/release"])]
+
+        describe("two")
+        client.plan(limit="web-2").apply(no_backup=True)
+        assert releases() == ["one", "two"]
+        client.up()
+        cluster.rollback_plan(1, limit="web-2").apply()
+        assert releases() == ["two", "one"]
+        cluster.rollback(1, limit="web-1", yes=True)
+        assert releases() == ["one", "one"]
+
+        for options in [{"restore": "web-1", "restore_data": ["nfs/share"]}, {"new_repository": True}]:
+            with pytest.raises(muster.OperationFailed, match="the file has no `backup`"):
+                client.plan(**options)
+        cluster.down(delete_backups=True)
+
+
 def test_errors_have_a_code_and_a_hint():
     Path("typo.yaml").write_text(FILE.replace("count", "cuont"))
     with pytest.raises(muster.BadFile) as typo, muster.temporary("typo.yaml"):

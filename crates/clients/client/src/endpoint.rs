@@ -14,7 +14,9 @@ const LOCAL: &str = "local";
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Endpoint {
+    #[non_exhaustive]
     Https {
         host: String,
         port: u16,
@@ -32,6 +34,7 @@ pub enum Endpoint {
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Credentials {
     Token(Redacted<String>),
     /// An operator's certificate and its key, in PEM.
@@ -46,6 +49,13 @@ struct Contexts {
 }
 
 impl Endpoint {
+    /// A controller at this host and port. `others` are tried if it does not answer.
+    pub fn https(address: (&str, u16), others: &[(&str, u16)], fingerprint: &str, credentials: Credentials) -> Self {
+        let (host, port) = address;
+        let others = others.iter().map(|(host, port)| ((*host).to_owned(), *port)).collect();
+        Self::Https { host: host.to_owned(), port, others, fingerprint: fingerprint.to_owned(), credentials }
+    }
+
     /// The context in `MUSTER_CONTEXT`, else the current one, else the controller of this machine.
     pub fn from_environment() -> Result<Self, Error> {
         let named = std::env::var("MUSTER_CONTEXT").ok().filter(|name| !name.is_empty());

@@ -7,6 +7,7 @@ use muster_api::ApiError;
 use crate::operation::OperationError;
 
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     #[error("{message}")]
     Settings { message: String },

@@ -1,12 +1,19 @@
 //! The client of a controller, and the types of its operations, which the controller uses too.
 //!
+//! The types are non-exhaustive, so that a release can add fields and variants. Create a request with `new`, and assign the
+//! fields that you need:
+//!
 //! ```text
 //! let client = Client::new(Endpoint::from_environment()?)?;
-//! let options = Options { files: vec![File::read("cluster.yaml")?], ..Options::default() };
-//! let plan = client.run(&Plan { source: Source::file("cluster.yaml"), ..Plan::default() }, &options).await?;
+//! let mut options = Options::default();
+//! options.files.push(File::read("cluster.yaml")?);
+//! let mut plan = Plan::new(Source::file("cluster.yaml"));
+//! plan.diff = true;
+//! let result = client.run(&plan, &options).await?;
 //! ```
 
 mod client;
+mod constructors;
 mod endpoint;
 mod error;
 pub mod operation;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Work that a request has started. It continues when its client disconnects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Operation {
     pub id: String,
     /// The last part of the path that started it.
@@ -28,9 +29,29 @@ pub struct Operation {
     pub error: Option<OperationError>,
 }
 
+impl Operation {
+    /// An operation that starts now.
+    pub fn new(id: String, kind: &str, summary: &str, by: &str) -> Self {
+        Self {
+            id,
+            kind: kind.to_owned(),
+            summary: summary.to_owned(),
+            cluster: None,
+            by: by.to_owned(),
+            state: OperationState::Running,
+            created_at: Timestamp::now(),
+            ended_at: None,
+            exit: None,
+            question: None,
+            error: None,
+        }
+    }
+}
+
 /// An operation is `interrupted` if its process has ended without a result. The same request with a new key continues its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum OperationState {
     Running,
     Asking,
@@ -47,33 +68,48 @@ impl OperationState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Question {
     /// Starts at 1.
     pub number: u32,
     pub text: String,
-    /// What a yes agrees to, such as `apply_plan` or `delete_volume`. Null if a version before 0.4.0 asks.
+    /// What a yes agrees to, such as `apply_plan` or `delete_volume`. Null if it was not recorded.
     pub kind: Option<String>,
     /// The names of the cluster, nodes, volume or folder that it concerns.
     #[serde(default)]
     pub subjects: Vec<String>,
 }
 
+impl Question {
+    pub fn new(number: u32, text: String, kind: &str, subjects: Vec<String>) -> Self {
+        Self { number, text, kind: Some(kind.to_owned()), subjects }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "QuestionAnswer")]
+#[non_exhaustive]
 pub struct Answer {
     /// The number of the question.
     pub question: u32,
     pub yes: bool,
 }
 
+impl Answer {
+    pub fn new(question: u32, yes: bool) -> Self {
+        Self { question, yes }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct OperationError {
     /// `failed`, `partly_done`, `timed_out`, `locked`, `usage`, `bad_file`, `unreachable`, `no_permission`, `no_cluster`,
     /// `command_failed`, `confirmation_required`, `declined`, `cancelled` or `interrupted`.
     pub code: String,
-    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known. Null if a version
-    /// before 0.4.0 has run the operation.
+    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known. Null if it was
+    /// not recorded.
     pub cause: Option<String>,
     pub message: String,
     /// What to do; may be empty.
@@ -99,6 +135,7 @@ impl OperationError {
 
 /// A mistake in a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct Mistake {
     /// As `muster explain` takes it.
     pub code: String,
@@ -109,8 +146,15 @@ pub struct Mistake {
     pub column: Option<usize>,
 }
 
+impl Mistake {
+    pub fn new(code: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { code: code.to_owned(), message: message.into(), hint: hint.into(), file: None, line: None, column: None }
+    }
+}
+
 /// Something that has happened during an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct OperationEvent {
     /// Starts at 1, without gaps.
     pub number: u32,
@@ -132,8 +176,25 @@ pub struct OperationEvent {
     pub plan: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
+impl OperationEvent {
+    /// An event that happens now, and has no number yet.
+    pub fn new(kind: EventKind, text: impl Into<String>) -> Self {
+        Self {
+            number: 0,
+            at: Timestamp::now(),
+            kind,
+            text: text.into(),
+            node: None,
+            stream: None,
+            run: None,
+            plan: None,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum EventKind {
     Notice,
     Warning,
@@ -146,13 +207,27 @@ pub enum EventKind {
 
 /// New events, and the state of their operation. If that has ended and there are no events, none will follow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct EventPage {
     pub operation: Operation,
     pub events: Vec<OperationEvent>,
 }
 
+impl EventPage {
+    pub fn new(operation: Operation, events: Vec<OperationEvent>) -> Self {
+        Self { operation, events }
+    }
+}
+
 /// Newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct OperationList {
     pub operations: Vec<Operation>,
+}
+
+impl OperationList {
+    pub fn new(operations: Vec<Operation>) -> Self {
+        Self { operations }
+    }
 }

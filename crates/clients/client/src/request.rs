@@ -23,6 +23,7 @@ pub trait Request: Serialize + Sync {
 
 /// A kind of operation, as the description of the API lists it.
 #[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
 pub struct Kind {
     pub name: &'static str,
     pub schema: fn(&mut SchemaGenerator) -> Schema,
@@ -32,6 +33,7 @@ macro_rules! requests {
     ($($kind:literal: $type:ident => $output:ty,)+) => {
         /// A request of any kind.
         #[derive(Debug, Clone, Serialize, Deserialize)]
+        #[non_exhaustive]
         pub enum AnyRequest {
             $(#[serde(rename = $kind)] $type($type),)+
         }
@@ -71,6 +73,7 @@ requests! {
 /// What every request may have in addition to its own fields.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
 pub struct Options {
     pub confirm: Confirm,
     /// Files that the operation reads. With any, it can read no other files.
@@ -93,6 +96,7 @@ impl Options {
 /// `ask`: it waits ten minutes for an answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Confirm {
     #[default]
     Refuse,
@@ -104,6 +108,7 @@ pub enum Confirm {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "AttachedFile")]
+#[non_exhaustive]
 pub struct File {
     /// With `/` between its parts.
     pub path: String,
@@ -131,10 +136,11 @@ impl File {
     }
 }
 
-/// The cluster file of a plan, and how it is read. It needs `file` or `cluster`.
+/// The cluster file of a plan, how it is read, and which nodes the plan concerns. It needs `file` or `cluster`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "ClusterSource")]
+#[non_exhaustive]
 pub struct Source {
     /// The path of the cluster file.
     pub file: Option<String>,
@@ -154,11 +160,29 @@ pub struct Source {
     pub node_definitions: Option<String>,
     /// Nodes whose machines are replaced, whatever their state.
     pub replace: Option<String>,
+    /// Change only these nodes, such as `web-1`, `@web` or `!web-3`. Removed access still ends on all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
+    /// Restore the data of these nodes from its latest backup, or from the last one up to a time in UTC: `files-1`, `*`,
+    /// `@db@2027-03-01T14:30`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restore: Vec<String>,
+    /// With `restore`: only this data, such as `slurm/accounting`. Default: what is gone, or else all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restore_data: Vec<String>,
+    /// Create the repositories for backups anew if the recorded ones are lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub new_repository: bool,
 }
 
 impl Source {
     pub fn file(path: impl Into<String>) -> Self {
         Self { file: Some(path.into()), ..Self::default() }
+    }
+
+    /// The file from which an existing cluster was created.
+    pub fn cluster(name: ClusterName) -> Self {
+        Self { cluster: Some(name), ..Self::default() }
     }
 }
 
@@ -166,6 +190,7 @@ impl Source {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "ApplySettings")]
+#[non_exhaustive]
 pub struct Apply {
     /// Change nothing unless the plan has this hash.
     pub expect_plan: Option<String>,
@@ -179,11 +204,15 @@ pub struct Apply {
     pub drain_timeout: Option<String>,
     /// Stop or remove nodes even if jobs are running on them.
     pub no_drain: bool,
+    /// Make no backup before steps that cannot be reverted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_backup: bool,
 }
 
 /// Shows what `up` would do, and changes nothing.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Plan {
     pub source: Source,
     /// Also compare the files of the nodes.
@@ -194,6 +223,7 @@ pub struct Plan {
 /// Creates a cluster, or updates it to match its file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Up {
     pub source: Source,
     /// Change this many existing nodes at a time, such as `2` or `10%`.
@@ -206,6 +236,7 @@ pub struct Up {
 /// Lists the versions that were applied to a cluster, and compares two of them.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct History {
     pub cluster: ClusterName,
     /// Also return what this version has changed.
@@ -222,11 +253,15 @@ pub struct History {
 /// Applies an earlier version, with the current secrets and sizes of groups.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Rollback {
     pub cluster: ClusterName,
     /// Default: the previous version that has succeeded.
     #[serde(default)]
     pub version: Option<u32>,
+    /// Change only these nodes, such as `web-1`, `@web` or `!web-3`. Removed access still ends on all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
     /// Change this many existing nodes at a time, such as `2` or `10%`.
     #[serde(default)]
     pub batch: Option<String>,
@@ -237,16 +272,21 @@ pub struct Rollback {
 /// Shows what `rollback` would do, and changes nothing.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct PlanRollback {
     pub cluster: ClusterName,
     /// Default: the previous version that has succeeded.
     #[serde(default)]
     pub version: Option<u32>,
+    /// Change only these nodes, such as `web-1`, `@web` or `!web-3`. Removed access still ends on all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
 }
 
 /// Changes the number of nodes in groups, within the ranges of the cluster file.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Scale {
     pub cluster: ClusterName,
     pub groups: BTreeMap<GroupName, u32>,
@@ -259,6 +299,7 @@ pub struct Scale {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Age {
     Oldest,
     Newest,
@@ -267,6 +308,7 @@ pub enum Age {
 /// Starts the stopped nodes of a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Start {
     pub cluster: ClusterName,
     #[serde(default)]
@@ -276,6 +318,7 @@ pub struct Start {
 /// Powers off all nodes of a cluster, and keeps their data.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Stop {
     pub cluster: ClusterName,
     /// Time limit for draining nodes, such as `5m`.
@@ -288,6 +331,7 @@ pub struct Stop {
 /// Removes a cluster with its machines, their data and its keys. It always needs confirmation.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Down {
     pub cluster: ClusterName,
     /// Leave the changes on existing hosts.
@@ -296,11 +340,15 @@ pub struct Down {
     /// Forget the cluster even if its hosts or its cloud cannot be reached.
     #[serde(default)]
     pub give_up: bool,
+    /// Also delete the machines that store backups of data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_backups: bool,
 }
 
 /// Shows what `down` would remove, and changes nothing.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct PlanDown {
     pub cluster: ClusterName,
     /// Plan to leave the changes on existing hosts.
@@ -311,6 +359,7 @@ pub struct PlanDown {
 /// Postpones the expiry of a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Extend {
     pub cluster: ClusterName,
     /// A time such as `4h`, or `forever`.
@@ -320,6 +369,7 @@ pub struct Extend {
 /// Drains, resumes, stops, starts, reboots, updates, replaces or removes nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct ChangeNodes {
     pub cluster: ClusterName,
     pub action: NodeAction,
@@ -335,6 +385,7 @@ pub struct ChangeNodes {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum NodeAction {
     Drain,
     Resume,
@@ -353,6 +404,7 @@ pub enum NodeAction {
 /// Runs a command on nodes in parallel.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Exec {
     pub cluster: ClusterName,
     /// A node set, such as `web-[1-3]` or `@web`.
@@ -374,13 +426,6 @@ pub struct Exec {
     pub parallel: Option<u16>,
 }
 
-impl Exec {
-    pub fn new(cluster: ClusterName, nodes: &str, command: &[&str]) -> Self {
-        let (nodes, command) = (nodes.to_owned(), command.iter().map(|word| (*word).to_owned()).collect());
-        Self { cluster, nodes, command, input: None, timeout: None, user: None, cwd: None, parallel: None }
-    }
-}
-
 /// Copies files to or from nodes, or between storage systems.
 ///
 /// A path is `NODES:/PATH`, a URL, or a relative path: as a source one among `files`, and as the target one that is returned in
@@ -388,6 +433,7 @@ impl Exec {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+#[non_exhaustive]
 pub struct CopyFiles {
     #[serde(default)]
     pub cluster: Option<ClusterName>,
@@ -417,6 +463,7 @@ pub struct CopyFiles {
 /// Adds a service that runs a command, and waits until it is ready.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct AddService {
     pub cluster: ClusterName,
     pub name: String,
@@ -456,6 +503,7 @@ pub struct AddService {
 /// Lists, explains, moves, starts, stops, fences or removes services.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct ChangeService {
     pub cluster: ClusterName,
     pub action: ServiceAction,
@@ -472,6 +520,7 @@ pub struct ChangeService {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum ServiceAction {
     Ls,
     Explain,
@@ -489,6 +538,7 @@ pub enum ServiceAction {
 /// Lists, creates, grows, shrinks, mounts or removes volumes.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct ChangeVolume {
     pub cluster: ClusterName,
     pub action: VolumeAction,
@@ -519,6 +569,7 @@ pub struct ChangeVolume {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum VolumeAction {
     Ls,
     Create,
@@ -532,6 +583,7 @@ pub enum VolumeAction {
 /// Removes a person's profile from the private network of a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct RemoveVpnPeer {
     pub cluster: ClusterName,
     pub name: String,
@@ -540,6 +592,7 @@ pub struct RemoveVpnPeer {
 /// Revokes certificates of a named CA.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct RevokeCertificates {
     pub ca: String,
     /// Serial numbers or names.
@@ -552,6 +605,7 @@ pub struct RevokeCertificates {
 /// Stops transfers between storage systems.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct CancelTransfers {
     pub ids: Vec<String>,
 }

@@ -7,6 +7,7 @@ use muster_types::{ClusterName, GroupName, NodeName, Phase};
 use serde::Deserialize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct PlanResult {
     pub cluster: ClusterName,
     /// For `Apply::expect_plan`.
@@ -18,6 +19,7 @@ pub struct PlanResult {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct PlannedAction {
     /// `create`, `start`, `configure`, `replace`, `remove` or `keep`.
     pub verb: String,
@@ -26,6 +28,7 @@ pub struct PlannedAction {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct PlannedChange {
     pub verb: String,
     pub kind: String,
@@ -35,12 +38,14 @@ pub struct PlannedChange {
 
 /// What a plan needs before it is carried out.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct Consent {
     pub question: Option<String>,
     pub allow_destroy: Vec<NodeName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct RunResult {
     pub cluster: ClusterName,
     pub nodes: Vec<RunNode>,
@@ -51,6 +56,7 @@ pub struct RunResult {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct RunNode {
     pub name: NodeName,
     pub group: GroupName,
@@ -62,11 +68,13 @@ pub struct RunNode {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct ExecResult {
     pub nodes: Vec<NodeOutput>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct NodeOutput {
     pub node: String,
     /// 255 if the node could not be reached, 124 after the time limit.
@@ -83,6 +91,7 @@ pub struct NodeOutput {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct Services {
     pub services: Vec<ServiceStatus>,
     pub voters: Vec<ServiceVoter>,

@@ -42,11 +42,13 @@ impl Arguments {
                 .option("from", history.from),
             AnyRequest::Rollback(rollback) => Self::new("rollback", &rollback.cluster)
                 .targets(rollback.version)
+                .option("limit", &rollback.limit)
                 .option("batch", &rollback.batch)
                 .apply(&rollback.apply),
-            AnyRequest::PlanRollback(plan) => {
-                Self::new("rollback", &plan.cluster).targets(plan.version).flag("dry-run", true)
-            }
+            AnyRequest::PlanRollback(plan) => Self::new("rollback", &plan.cluster)
+                .targets(plan.version)
+                .option("limit", &plan.limit)
+                .flag("dry-run", true),
             AnyRequest::Scale(scale) => Self::new("scale", &scale.cluster)
                 .targets(scale.groups.iter().map(|(group, count)| format!("{group}={count}")))
                 .flag("oldest", scale.remove == Some(Age::Oldest))
@@ -56,9 +58,10 @@ impl Arguments {
             AnyRequest::Stop(stop) => Self::new("stop", &stop.cluster)
                 .option("drain-timeout", &stop.drain_timeout)
                 .flag("no-drain", stop.no_drain),
-            AnyRequest::Down(down) => {
-                Self::new("down", &down.cluster).flag("keep-files", down.keep_files).flag("give-up", down.give_up)
-            }
+            AnyRequest::Down(down) => Self::new("down", &down.cluster)
+                .flag("keep-files", down.keep_files)
+                .flag("give-up", down.give_up)
+                .flag("delete-backups", down.delete_backups),
             AnyRequest::PlanDown(down) => {
                 Self::new("down", &down.cluster).flag("dry-run", true).flag("keep-files", down.keep_files)
             }
@@ -85,6 +88,8 @@ impl Arguments {
                 .targets(&revoke.certificates)
                 .option("reason", &revoke.reason),
             AnyRequest::CancelTransfers(cancel) => Self::new("data transfer cancel", None).targets(&cancel.ids),
+            // A test has an example of each kind.
+            _ => return Err("no command carries out this kind of request".to_owned()),
         })
     }
 
@@ -113,7 +118,11 @@ impl Arguments {
             .option("provider", &source.provider)
             .option("image", &source.image)
             .option("profile", &source.profiles)
-            .option("replace", &source.replace))
+            .option("replace", &source.replace)
+            .option("limit", &source.limit)
+            .option("restore", &source.restore)
+            .option("restore-data", &source.restore_data)
+            .flag("new-repository", source.new_repository))
     }
 
     fn of_exec(exec: &Exec) -> Self {
@@ -182,9 +191,7 @@ impl Arguments {
             VolumeAction::Grow | VolumeAction::Shrink => {
                 common.targets(size).option("remove-disk", disks).option("mount", mount)
             }
-            VolumeAction::Ls | VolumeAction::Create | VolumeAction::Rm => {
-                common.option("size", size).option("disk", disks).option("mount", mount)
-            }
+            _ => common.option("size", size).option("disk", disks).option("mount", mount),
         }
     }
 
@@ -215,6 +222,7 @@ impl Arguments {
             .option("parallel", apply.parallel)
             .option("drain-timeout", &apply.drain_timeout)
             .flag("no-drain", apply.no_drain)
+            .flag("no-backup", apply.no_backup)
     }
 
     /// The whole command line, without the cluster. No value can become an option.

@@ -8,24 +8,8 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Options that concern a terminal or the client's own machine, and `--file` of commands that use the cluster's file.
-/// The released requests cannot get fields for `--limit` and the options for backups of data.
-const WITHOUT_FIELD: [&str; 15] = [
-    "file",
-    "limit",
-    "restore",
-    "restore-data",
-    "new-repository",
-    "no-backup",
-    "delete-backups",
-    "output",
-    "detailed-exitcode",
-    "dry-run",
-    "hosts",
-    "ssh-config",
-    "background",
-    "agent",
-    "no-agent",
-];
+const WITHOUT_FIELD: [&str; 9] =
+    ["file", "output", "detailed-exitcode", "dry-run", "hosts", "ssh-config", "background", "agent", "no-agent"];
 
 fn request(kind: &str, mut fields: Value) -> AnyRequest {
     if !["plan", "up", "ca-revoke", "transfer-cancel"].contains(&kind) {
@@ -38,12 +22,13 @@ fn request(kind: &str, mut fields: Value) -> AnyRequest {
 fn examples() -> Vec<(&'static str, Value)> {
     let source = json!({
         "file": "a.yaml", "name": "b", "provider": "ssh", "image": "host", "profiles": ["small"], "node_definitions": "n.yaml",
-        "replace": "web-1",
+        "replace": "web-1", "limit": "!web-3", "restore": ["db-1"], "restore_data": ["nfs/share"],
     });
-    let saved = json!({ "cluster": "lab", "saved": true });
+    let saved = json!({ "cluster": "lab", "saved": true, "new_repository": true });
     let apply =
         json!({ "expect_plan": "1f", "allow_destroy": ["3"], "expires": "1h", "parallel": 2, "drain_timeout": "1m" });
     let at_once = json!({ "no_drain": true });
+    let unsaved = json!({ "no_drain": true, "no_backup": true });
     let service = json!({
         "name": "db", "command": ["db"], "nodes": "*", "user": "u", "cwd": "/", "env": { "A": "b" }, "secret_env": { "C": "d" },
         "pid_file": "/p", "address": "10.0.0.1", "check_port": 1, "after": ["a"], "with_service": "b", "apart": ["c"],
@@ -61,18 +46,18 @@ fn examples() -> Vec<(&'static str, Value)> {
         ("plan", json!({ "source": source, "diff": true })),
         ("plan", json!({ "source": saved })),
         ("up", json!({ "source": source, "batch": "10%", "apply": apply })),
-        ("up", json!({ "source": saved, "apply": at_once })),
+        ("up", json!({ "source": saved, "apply": unsaved })),
         ("history", json!({ "version": 7, "from": 3, "diff": true })),
-        ("rollback", json!({ "version": 7, "batch": "1", "apply": apply })),
-        ("rollback", json!({ "apply": at_once })),
-        ("rollback-plan", json!({ "version": 7 })),
+        ("rollback", json!({ "version": 7, "limit": "web-1", "batch": "1", "apply": apply })),
+        ("rollback", json!({ "apply": unsaved })),
+        ("rollback-plan", json!({ "version": 7, "limit": "web-1" })),
         ("scale", json!({ "groups": { "web": 5 }, "remove": "oldest", "apply": apply })),
-        ("scale", json!({ "groups": { "web": 5 }, "remove": "newest", "apply": at_once })),
+        ("scale", json!({ "groups": { "web": 5 }, "remove": "newest", "apply": unsaved })),
         ("start", json!({ "apply": apply })),
-        ("start", json!({ "apply": at_once })),
+        ("start", json!({ "apply": unsaved })),
         ("stop", json!({ "drain_timeout": "1m" })),
         ("stop", json!({ "no_drain": true })),
-        ("down", json!({ "keep_files": true, "give_up": true })),
+        ("down", json!({ "keep_files": true, "give_up": true, "delete_backups": true })),
         ("down-plan", json!({ "keep_files": true })),
         ("extend", json!({ "by": "forever" })),
         ("extend", json!({ "by": "4h" })),
@@ -80,7 +65,7 @@ fn examples() -> Vec<(&'static str, Value)> {
         ("node", json!({ "action": "reboot", "nodes": "*", "apply": at_once })),
         ("node", json!({ "action": "reboot_when_idle", "nodes": "*" })),
         ("node", json!({ "action": "rm", "nodes": "web-1", "apply": apply })),
-        ("node", json!({ "action": "rm", "nodes": "web-1", "apply": at_once })),
+        ("node", json!({ "action": "rm", "nodes": "web-1", "apply": unsaved })),
         (
             "exec",
             json!({ "nodes": "*", "command": ["ls", "-l"], "timeout": "1s", "user": "u", "cwd": "/", "parallel": 1 }),

@@ -14,6 +14,7 @@ const EDITION: &str = "2027";
 fn examples_are_valid_with_each_of_their_profiles() {
     let sandbox = new_sandbox();
     release::export("examples", &sandbox.work().join("examples"));
+    stand_in_for_published_software(&sandbox);
 
     // An infrastructure of Occopus includes the files in its folder `nodes`.
     for path in release::list("examples", ".yaml").iter().filter(|path| !path.contains("/nodes/")) {
@@ -78,6 +79,19 @@ fn built_in_recipes_keep_their_roles_and_variables() {
     }
 }
 
+/// Writes what `publish.sh` of the example `intranet` would.
+fn stand_in_for_published_software(sandbox: &Sandbox) {
+    let (commit, sum) = ("a".repeat(40), "b".repeat(64));
+    let vars = format!(
+        "vars: {{ software: 'https://software.example', version: '1.0', commit: {commit}, theme_sha256: {sum}, \
+         licence_sha256: {sum} }}\n"
+    );
+    sandbox.write("examples/intranet/software.yaml", &vars);
+    let key = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nAAAA\n-----END PGP PUBLIC KEY BLOCK-----\n";
+    sandbox.write("examples/intranet/vendor.asc", key);
+    sandbox.write("examples/intranet/database-password", "password");
+}
+
 fn recipe_names() -> Vec<String> {
     let paths = release::list("recipes", "/recipe.yaml");
     paths.iter().map(|path| path.split('/').nth(1).unwrap().to_owned()).collect()
@@ -91,8 +105,8 @@ fn validate_test_cluster(sandbox: &Sandbox, name: &str) {
     let span = cluster.span;
     let defaults = Tree::map([("cluster", Tree::text(name, span)), ("edition", Tree::plain(EDITION, span))], span);
 
-    // The test of `kubernetes` mounts a folder that its user provides.
-    fs_err::create_dir_all(sandbox.work().join("recipes/kubernetes-programs")).unwrap();
+    // Some tests mount a folder that their user provides.
+    fs_err::create_dir_all(sandbox.work().join(format!("recipes/{name}-programs"))).unwrap();
 
     let file = format!("{name}.yaml");
     sandbox.write(&file, &muster_doc::emit(&defaults.merged(&cluster)));

@@ -18,29 +18,26 @@ const REPLACEMENTS: &[Replacement] = &[
     Replacement { page: "README", released: "cargo run --locked --", today: "muster" },
     // The page shows the answers of its nodes in order, while they arrive in any.
     Replacement { page: "README", released: "head -1 /etc/hello\n", today: "head -1 /etc/hello | sort\n" },
-    // Equal actions share a line.
-    Replacement {
-        page: "first-cluster",
-        released: "web-1  create: new in the file\n  +   web-2  create: new in the file\n  +   web-3  create: new in the file\n",
-        today: "web-[1-3]  create: new in the file\n",
-    },
-    // Gossip may doubt a replaced node until its next probe.
-    Replacement { page: "trouble", released: "```sh\nmuster drift\n", today: "```sh until\nmuster drift\n" },
 ];
 
 /// Pages that have no block of commands to run.
 const WITHOUT_COMMANDS: &[&str] = &[
+    "ansible",
     "backup",
+    "data-backups",
     "ending-access",
+    "health",
     "inventories",
     "local",
     "monitoring",
+    "notebooks",
     "renaming",
+    "sandbox-copy",
     "services",
     "sirikata",
-    "testing",
-    "testing-edits",
+    "small-team",
     "upgrade",
+    "using-slurm",
 ];
 
 /// Reasons, each with the pages that are not followed because of it.
@@ -48,6 +45,19 @@ const EXCLUDED: &[(&str, &[&str])] = &[
     ("needs a cloud", &["ec2", "hybrid", "openstack"]),
     ("needs virtual machines or bare metal", &["metal", "plugins", "qemu", "volumes"]),
     ("needs existing hosts", &["existing-machines", "flock", "private-network", "slurm-hosts"]),
+    (
+        "is a step of one story on existing hosts",
+        &[
+            "lab/alerts",
+            "lab/backups",
+            "lab/changes",
+            "lab/colleague",
+            "lab/dead-disk",
+            "lab/hosts",
+            "lab/slurm",
+            "lab/software",
+        ],
+    ),
     ("needs Docker outside the nodes", &["cqueue", "docker", "swarm"]),
     ("needs a storage or database server outside the nodes", &["data", "several-controllers"]),
     ("needs a browser or a VNC viewer", &["desktop", "web"]),
@@ -55,7 +65,7 @@ const EXCLUDED: &[(&str, &[&str])] = &[
     ("installs the program on this machine", &["install"]),
     (
         "shows single commands for a cluster that the reader already has",
-        &["baseline", "health", "journals", "playbooks", "slurm-changes", "slurm-production"],
+        &["baseline", "journals", "notifications", "playbooks", "slurm-changes", "slurm-production"],
     ),
 ];
 
@@ -140,8 +150,9 @@ fn paths() -> Vec<String> {
     ["README.md", "docs/getting-started", "docs/guides"].iter().flat_map(|place| release::list(place, ".md")).collect()
 }
 
+/// The path below the folder of the guides, or of the first steps.
 fn name_of(path: &str) -> &str {
-    path.rsplit('/').next().unwrap().trim_end_matches(".md")
+    path.splitn(3, '/').last().unwrap().trim_end_matches(".md")
 }
 
 fn read(name: &str) -> String {

@@ -1,9 +1,9 @@
-//! Checks that files and programs which were written for the last release work with today's program.
+//! Checks that what the manual of the last release shows works with today's program.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod api;
-mod client;
+mod commands;
 mod files;
 mod guides;
 mod python;

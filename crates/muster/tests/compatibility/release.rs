@@ -6,7 +6,7 @@ use std::process::Command;
 use muster_testkit::Running;
 
 /// The commit of the last release. `CONTRIBUTING.md` says how to move on to the next one.
-pub(crate) const COMMIT: &str = "4548ccf4";
+pub(crate) const COMMIT: &str = "0feac4ab";
 
 /// The text of a file.
 pub(crate) fn read(path: &str) -> String {
@@ -29,7 +29,7 @@ pub(crate) fn export(folder: &str, target: &Path) {
     tar::Archive::new(archive).unpack(target).unwrap();
 }
 
-/// Whether this run writes the files that describe the release, before it compares with them.
+/// Whether this run records the answers of the release, before it compares with them.
 pub(crate) fn is_recording() -> bool {
     std::env::var_os("MUSTER_TEST_RECORD_RELEASE").is_some()
 }

@@ -1,12 +1,12 @@
 //! Operations, through the Rust client.
 
-use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
 use muster_client::operation::{Answer, Operation, OperationState};
 use muster_client::request::{
-    Apply, ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, PlanDown, Scale, Source, Up,
+    ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, PlanDown, PlanRollback, Rollback,
+    Scale, Source, Up,
 };
 use muster_client::result::ExecResult;
 use muster_client::{Client, ClusterName, Credentials, Endpoint, Error, Redacted};
@@ -29,9 +29,8 @@ fn operator(sandbox: &Sandbox, serving: &Serving, name: &str) -> Client {
 
 fn remote(serving: &Serving, fingerprint: &str, token: String) -> Client {
     let (host, port) = serving.address.rsplit_once(':').unwrap();
-    let (host, port, credentials) = (host.to_owned(), port.parse().unwrap(), Credentials::Token(Redacted::new(token)));
-    Client::new(Endpoint::Https { host, port, others: Vec::new(), fingerprint: fingerprint.to_owned(), credentials })
-        .unwrap()
+    let credentials = Credentials::Token(Redacted::new(token));
+    Client::new(Endpoint::https((host, port.parse().unwrap()), &[], fingerprint, credentials)).unwrap()
 }
 
 fn owner(serving: &Serving) -> Client {
@@ -39,16 +38,25 @@ fn owner(serving: &Serving) -> Client {
 }
 
 fn with(confirm: Confirm) -> Options {
-    Options { confirm, ..Options::default() }
+    let mut options = Options::default();
+    options.confirm = confirm;
+    options
+}
+
+fn sending(file: File) -> Options {
+    let mut options = Options::default();
+    options.files.push(file);
+    options
 }
 
 fn uploaded(text: &str) -> Options {
-    let secrets = BTreeMap::from([("password".to_owned(), Redacted::new("open sesame".to_owned()))]);
-    Options { files: vec![File::new("/home/ada/lab.yaml", text.as_bytes())], secrets, ..Options::default() }
+    let mut options = sending(File::new("/home/ada/lab.yaml", text.as_bytes()));
+    options.secrets.insert("password".to_owned(), Redacted::new("open sesame".to_owned()));
+    options
 }
 
 fn scale(count: u32) -> Scale {
-    Scale { cluster: lab(), groups: [("web".parse().unwrap(), count)].into(), remove: None, apply: Apply::default() }
+    Scale::new(lab(), [("web".parse().unwrap(), count)])
 }
 
 fn small_cluster() -> Sandbox {
@@ -69,33 +77,29 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
     let sandbox = new_sandbox();
     let serving = Serving::start(&sandbox, &[]);
     let (client, plain) = (operator(&sandbox, &serving, "ada"), Options::default());
-    let plan = Plan { source: Source::file("/home/ada/lab.yaml"), diff: false };
+    let plan = Plan::new(Source::file("/home/ada/lab.yaml"));
     let Err(Error::Operation { error, .. }) = client.run(&plan, &uploaded(&FILE.replace("count", "cuont"))).await
     else {
         panic!("the mistake was accepted")
     };
     assert_eq!((error.mistakes[0].file.as_deref(), error.mistakes[0].line), (Some("/home/ada/lab.yaml"), Some(5)));
     let hash = client.run(&plan, &uploaded(FILE)).await.unwrap().hash;
-    let up = Up { source: plan.source, batch: None, apply: Apply { expect_plan: Some(hash), ..Apply::default() } };
+    let mut up = Up::new(plan.source);
+    up.apply.expect_plan = Some(hash);
     let changed = client.run(&up, &uploaded(&FILE.replace("1..4", "2..4"))).await.unwrap_err();
     assert_eq!((changed.code(), changed.cause_code()), ("failed", "plan_changed"));
     assert_eq!(client.run(&up, &uploaded(FILE)).await.unwrap().nodes.len(), 1);
     assert_eq!(client.run(&scale(3), &plain).await.unwrap().nodes.len(), 3);
 
-    let exec = Exec { input: Some("!".to_owned()), ..Exec::new(lab(), "@web", &["cat", "/srv/password", "-"]) };
+    let mut exec = Exec::new(lab(), "@web", &["cat", "/srv/password", "-"]);
+    exec.input = Some("!".to_owned());
     let outputs = client.run(&exec, &plain).await.unwrap().nodes;
     assert_eq!(outputs.iter().map(|node| node.stdout.trim()).collect::<Vec<_>>(), ["open sesame!"; 3]);
     assert_eq!(
         client.run(&Exec::new(lab(), "web-1", &["sh", "-c", "exit 64"]), &plain).await.unwrap().nodes[0].code,
         64
     );
-    let reboot = ChangeNodes {
-        cluster: lab(),
-        action: NodeAction::Reboot,
-        nodes: "web-2".to_owned(),
-        batch: None,
-        apply: Apply::default(),
-    };
+    let reboot = ChangeNodes::new(lab(), NodeAction::Reboot, "web-2");
     assert_eq!(client.run(&reboot, &plain).await.unwrap().nodes[0].phase.as_str(), "ready");
 
     assert_eq!(client.run(&scale(2), &plain).await.unwrap_err().code(), "confirmation_required");
@@ -108,18 +112,18 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
         let removal = plans[0]["actions"].as_array().unwrap().iter().find(|action| action["verb"] == "remove");
         assert_eq!(removal.unwrap()["node"], "web-3");
         let question = asked.number;
-        assert_eq!(client.answer(&id, Answer { question: question + 1, yes }).await.unwrap_err().code(), "not_asked");
-        client.answer(&id, Answer { question, yes }).await.unwrap();
+        assert_eq!(client.answer(&id, Answer::new(question + 1, yes)).await.unwrap_err().code(), "not_asked");
+        client.answer(&id, Answer::new(question, yes)).await.unwrap();
         assert_eq!(ended(&client, &id).await.error.map(|error| error.code), (!yes).then(|| "declined".to_owned()));
         assert_eq!(client.status(&lab()).await.unwrap().nodes.len(), nodes);
     }
 
     let audit = sandbox.muster(&["audit", "lab"]).success().stdout;
     assert!(audit.contains("ada: exec @web: cat /srv/password"), "{audit}");
-    let preview = client.run(&PlanDown { cluster: lab(), keep_files: false }, &with(Confirm::Yes)).await.unwrap();
+    let preview = client.run(&PlanDown::new(lab()), &with(Confirm::Yes)).await.unwrap();
     assert_eq!(preview["summary"]["remove"], 2, "{preview}");
     assert_eq!(preview["changes"][0]["kind"], "network", "{preview}");
-    let down = Down { cluster: lab(), keep_files: false, give_up: false };
+    let down = Down::new(lab());
     assert_eq!(client.run(&down, &with(Confirm::Yes)).await.unwrap().unwrap().removed.len(), 2);
     assert_eq!(fs_err::read_dir(sandbox.state().join("controller/files/ada")).unwrap().count(), 0);
     let other_ca = remote(&serving, &"0".repeat(64), "token".to_owned());
@@ -191,14 +195,14 @@ async fn an_operator_copies_only_its_own_files() {
     let sandbox = small_cluster();
     let serving = Serving::start(&sandbox, &[]);
     let (client, plain) = (operator(&sandbox, &serving, "ada"), Options::default());
-    let copy = |source: &str, target: &str| CopyFiles {
-        cluster: Some(lab()),
-        sources: vec![source.to_owned()],
-        target: target.to_owned(),
-        ..CopyFiles::default()
+    let copy = |source: &str, target: &str| {
+        let mut copy = CopyFiles::new(&[source], target);
+        copy.cluster = Some(lab());
+        copy
     };
-    let script = File { mode: Some(0o750), ..File::new("site/bin/run", b"#!/bin/sh\n") };
-    client.run(&copy("site", "web-1:/srv/"), &Options { files: vec![script.clone()], ..plain.clone() }).await.unwrap();
+    let mut script = File::new("site/bin/run", b"#!/bin/sh\n");
+    script.mode = Some(0o750);
+    client.run(&copy("site", "web-1:/srv/"), &sending(script.clone())).await.unwrap();
     let owners = sandbox.write("private", "of the owner").display().to_string();
     let look = format!("stat -c %a /srv/site/bin /srv/site/bin/run; ln -s {owners} /srv/site/link");
     assert_eq!(sandbox.muster(&["exec", "web-1", "--", "sh", "-c", &look]).success().stdout, "755\n750\n");
@@ -212,7 +216,7 @@ async fn an_operator_copies_only_its_own_files() {
         }
     }
     assert_eq!(fs_err::read_to_string(&owners).unwrap(), "of the owner");
-    let of_owner = Plan { source: Source::file(sandbox.work().join("cluster.yaml").to_str().unwrap()), diff: false };
+    let of_owner = Plan::new(Source::file(sandbox.work().join("cluster.yaml").to_str().unwrap()));
     assert_eq!(client.run(&of_owner, &plain).await.unwrap_err().code(), "usage");
     assert_eq!(owner(&serving).run(&of_owner, &plain).await.unwrap().cluster, lab());
     let of_admin = owner(&serving).start(&copy(&url, "web-1:/tmp/"), &plain, "url").await.unwrap().id;
@@ -246,8 +250,8 @@ async fn an_operation_that_fails_in_part_has_a_result_and_a_cause() {
     let serving = Serving::start(&sandbox, &[]);
     let client = owner(&serving);
     let file = "cluster: lab\ngroups:\n  web: {}\n  db:\n    cloud_init: { runcmd: [exit 9] }\n";
-    let options = Options { files: vec![File::new("/lab.yaml", file.as_bytes())], ..Options::default() };
-    let up = Up { source: Source::file("/lab.yaml"), batch: None, apply: Apply::default() };
+    let options = sending(File::new("/lab.yaml", file.as_bytes()));
+    let up = Up::new(Source::file("/lab.yaml"));
 
     let Err(Error::Operation { id, error }) = client.run(&up, &options).await else { panic!("db-1 has not failed") };
     assert_eq!((error.code.as_str(), error.cause.as_deref()), ("partly_done", Some("nodes_failed")), "{error:?}");
@@ -260,5 +264,58 @@ async fn an_operation_that_fails_in_part_has_a_result_and_a_cause() {
     let id = client.start(&exec, &Options::default(), "exec").await.unwrap().id;
     let error = ended(&client, &id).await.error.unwrap();
     assert_eq!((error.code.as_str(), error.message.as_str()), ("command_failed", "web-1: exit code 5"));
+    serving.end().success();
+}
+
+#[tokio::test]
+async fn a_change_and_its_rollback_are_limited_to_some_nodes() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let serving = Serving::start(&sandbox, &[]);
+    let client = operator(&sandbox, &serving, "ada");
+    let file =
+        |text: &str| uploaded(&format!("cluster: lab\ngroups:\n  web: {{ count: 2, files: {{ /srv/a: {text} }} }}\n"));
+    let contents = async || -> Vec<String> {
+        let outputs = client.run(&Exec::new(lab(), "@web", &["cat", "/srv/a"]), &Options::default()).await.unwrap();
+        outputs.nodes.into_iter().map(|node| node.stdout).collect()
+    };
+    let mut source = Source::file("/home/ada/lab.yaml");
+    let everywhere = Up::new(source.clone());
+    client.run(&everywhere, &file("one")).await.unwrap();
+
+    source.limit = Some("web-2".to_owned());
+    let plan = client.run(&Plan::new(source.clone()), &file("two")).await.unwrap();
+    let mut up = Up::new(source);
+    up.apply.expect_plan = Some(plan.hash);
+    client.run(&up, &file("two")).await.unwrap();
+    assert_eq!(contents().await, ["one", "two"]);
+    client.run(&everywhere, &file("two")).await.unwrap();
+
+    let mut preview = PlanRollback::new(lab());
+    preview.version = Some(1);
+    preview.limit = Some("web-1".to_owned());
+    let mut rollback = Rollback::new(lab());
+    rollback.version = preview.version;
+    rollback.limit.clone_from(&preview.limit);
+    rollback.apply.expect_plan = Some(client.run(&preview, &Options::default()).await.unwrap().hash);
+    client.run(&rollback, &with(Confirm::Yes)).await.unwrap();
+    assert_eq!(contents().await, ["one", "two"]);
+    serving.end().success();
+}
+
+/// The soak `data-backups` restores data through the API.
+#[tokio::test]
+async fn a_restore_needs_a_file_with_backups() {
+    let sandbox = small_cluster();
+    let serving = Serving::start(&sandbox, &[]);
+    let mut source = Source::cluster(lab());
+    source.restore.push("web-1".to_owned());
+    let refused = owner(&serving).run(&Up::new(source), &with(Confirm::Yes)).await.unwrap_err();
+    assert_eq!((refused.code(), refused.to_string().as_str()), ("usage", "the file has no `backup`"));
+
+    let mut source = Source::cluster(lab());
+    source.restore_data.push("nfs/share".to_owned());
+    let refused = owner(&serving).run(&Plan::new(source), &Options::default()).await.unwrap_err();
+    assert!(matches!(refused, Error::Refused { status: 400, .. }), "{refused:?}");
     serving.end().success();
 }

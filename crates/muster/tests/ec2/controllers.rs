@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use muster_client::operation::OperationState;
-use muster_client::request::{Apply, Exec, File, Options, Scale, Source, Up};
+use muster_client::request::{Exec, File, Options, Scale, Source, Up};
 use muster_client::{Client, Credentials, Endpoint, Redacted};
 use muster_testkit::{Network, PATIENCE, Postgres, Running, Sandbox, count, figure, guide, wait_for};
 use nix::sys::signal::{Signal, kill};
@@ -194,16 +194,16 @@ fn add_contexts(lab: &Lab<'_>) -> Client {
         wait_for("a controller", PATIENCE, || (lab.client.muster(&words).code == 0).then_some(()));
     }
     let text = |field: &str| invitation[field].as_str().unwrap().to_owned();
-    let mut others: Vec<_> = addresses.iter().map(|address| (address.replace(":7377", ""), 7377)).collect();
-    let ((host, port), credentials) = (others.remove(0), Credentials::Token(Redacted::new(text("token"))));
-    Client::new(Endpoint::Https { host, port, others, fingerprint: text("fingerprint"), credentials }).unwrap()
+    let all: Vec<_> = addresses.iter().map(|address| (address.trim_end_matches(":7377"), 7377)).collect();
+    let credentials = Credentials::Token(Redacted::new(text("token")));
+    Client::new(Endpoint::https(all[0], &all[1..], &text("fingerprint"), credentials)).unwrap()
 }
 
 /// Returns the numbers of the accepted tasks.
 fn submit_until(stop: &AtomicBool, client: &Sandbox) -> Vec<String> {
     let (mut accepted, folder) = (Vec::new(), client.work());
     while !stop.load(Ordering::Relaxed) {
-        let output = client.muster(&["task", "submit", "--dir", folder.to_str().unwrap(), "--", "sh", "-c", TASK]);
+        let output = client.muster(&["task", "submit", "--cwd", folder.to_str().unwrap(), "--", "sh", "-c", TASK]);
         accepted.extend((output.code == 0).then(|| output.stdout.trim().to_owned()));
         std::thread::sleep(Duration::from_secs(1));
     }
@@ -284,19 +284,19 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
     let (client, plain) = (add_contexts(&lab), Options::default());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let scale = |count: u32| {
-        let groups = [("web".parse().unwrap(), count)].into();
-        let scale = Scale { cluster: "demo".parse().unwrap(), groups, remove: None, apply: Apply::default() };
+        let scale = Scale::new("demo".parse().unwrap(), [("web".parse().unwrap(), count)]);
         runtime.block_on(client.start(&scale, &plain, &format!("scale-{count}"))).unwrap()
     };
     // As the web interface does.
     let apply_reviewed = |count: u32| {
         let file = format!("cluster: demo\nprovider: ec2\ngroups: {{ web: {{ count: {count} }} }}");
-        let options = Options { files: vec![File::new("cluster.yaml", file.as_bytes())], ..Options::default() };
-        let source = Source { file: Some("cluster.yaml".to_owned()), ..Source::default() };
+        let mut options = Options::default();
+        options.files.push(File::new("cluster.yaml", file.as_bytes()));
         user.sandbox.write("cluster.yaml", &file);
         let expect_plan = user.muster("plan --json").success().json()["hash"].as_str().map(str::to_owned);
         assert!(expect_plan.is_some());
-        let up = Up { source, batch: None, apply: Apply { expect_plan, ..Apply::default() } };
+        let mut up = Up::new(Source::file("cluster.yaml"));
+        up.apply.expect_plan = expect_plan;
         runtime.block_on(client.start(&up, &options, "reviewed")).unwrap()
     };
     for (fault, count) in [(Fault::Kill, 3), (Fault::Partition, 5), (Fault::Kill, 7)] {

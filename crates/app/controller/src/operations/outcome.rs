@@ -85,30 +85,27 @@ impl HasStatus for Ended {
 }
 
 pub(super) fn error_of_failure(failure: &Failure) -> OperationError {
-    let error = OperationError {
-        cause: Some(failure.cause().as_str().to_owned()),
-        ..OperationError::new(failure.code().as_str(), failure.message(), failure.hint())
-    };
+    let mut error = OperationError::new(failure.code().as_str(), failure.message(), failure.hint());
+    error.cause = Some(failure.cause().as_str().to_owned());
     let (sources, diagnostics) = match failure {
         Failure::Error { .. } => return error,
         Failure::Rejected { sources, diagnostics } => (sources, diagnostics),
     };
-    let mistakes: Vec<Mistake> = muster_doc::documents(diagnostics, sources)
+    error.mistakes = muster_doc::documents(diagnostics, sources)
         .into_iter()
         .zip(diagnostics)
         .filter(|(_, diagnostic)| diagnostic.is_error())
-        .map(|(found, _)| Mistake {
-            code: found.code.to_owned(),
-            message: found.message,
-            hint: found.hint.to_owned(),
-            file: found.file.map(str::to_owned),
-            line: found.line,
-            column: found.column,
+        .map(|(found, _)| {
+            let mut mistake = Mistake::new(found.code, found.message, found.hint);
+            mistake.file = found.file.map(str::to_owned);
+            mistake.line = found.line;
+            mistake.column = found.column;
+            mistake
         })
         .collect();
-    let hint = mistakes.first().map(|first| first.hint.clone()).unwrap_or_default();
-    let excerpt = Some(muster_doc::report(diagnostics, sources, false, EXCERPT_COLUMNS));
-    OperationError { hint, mistakes, excerpt, ..error }
+    error.hint = error.mistakes.first().map(|first| first.hint.clone()).unwrap_or_default();
+    error.excerpt = Some(muster_doc::report(diagnostics, sources, false, EXCERPT_COLUMNS));
+    error
 }
 
 /// The regular files below a folder. Links could lead to files of the controller's machine, and are reported to `skipped`.
@@ -128,8 +125,9 @@ pub(super) fn fetched_files(folder: &Path, skipped: &dyn Fn(&Path)) -> io::Resul
                         "the files have more than the {limit} MiB that a result can hold"
                     )));
                 }
-                let mode = u16::try_from(metadata.permissions().mode() & 0o777).ok();
-                files.push(File { mode, ..File::new(name, &fs_err::read(&path)?) });
+                let mut file = File::new(name, &fs_err::read(&path)?);
+                file.mode = u16::try_from(metadata.permissions().mode() & 0o777).ok();
+                files.push(file);
             } else {
                 skipped(relative);
             }

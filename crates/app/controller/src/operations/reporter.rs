@@ -14,7 +14,7 @@ use muster_stdx::Supervisor;
 use muster_types::Redacted;
 use tokio::sync::mpsc;
 
-use super::runner::{Runner, event};
+use super::runner::Runner;
 
 #[derive(Debug)]
 struct EventReporter {
@@ -36,7 +36,7 @@ impl Reporter for EventReporter {
         }
         let add = |kind, text: &str| {
             if !text.is_empty() {
-                self.runner.add(event(kind, text));
+                self.runner.add(OperationEvent::new(kind, text));
             }
         };
         match report {
@@ -57,8 +57,9 @@ impl Reporter for EventReporter {
             Report::Planned { plan, .. } => {
                 self.runner.set_cluster(plan.cluster());
                 let document = self.runner.for_client(&serde_json::json!(plan).to_string());
-                let new = event(EventKind::Plan, plan.to_string().trim_end());
-                self.runner.add(OperationEvent { plan: serde_json::from_str(&document).ok(), ..new });
+                let mut new = OperationEvent::new(EventKind::Plan, plan.to_string().trim_end());
+                new.plan = serde_json::from_str(&document).ok();
+                self.runner.add(new);
             }
             // The command returns the outcome as its result, and clients get the phases themselves.
             Report::RunEnded { .. } | Report::OnHosts(_) => {}
@@ -72,8 +73,9 @@ impl Reporter for EventReporter {
     async fn follow(&self, mut events: mpsc::Receiver<Event>, _paths: &Paths) -> Result<(), Failure> {
         self.runner.note_beginning();
         while let Some(run) = events.recv().await {
-            let new = event(EventKind::Run, sentence(&run.body));
-            self.runner.add(OperationEvent { run: Some(run), ..new });
+            let mut new = OperationEvent::new(EventKind::Run, sentence(&run.body));
+            new.run = Some(run);
+            self.runner.add(new);
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use muster_server::tasks::until_shutdown;
 use muster_server::{Caller, ConnectionLimits, ConnectionPermit, Controller, Problem};
 use muster_stdx::{Backoff, OnError, Supervisor, chain};
 use muster_store::StoreError;
-use muster_types::{ClusterName, Timestamp};
+use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -104,7 +104,8 @@ fn parse(kind: &str, body: &[u8]) -> Result<(AnyRequest, Options, String), Probl
     // A program that repeats a request after its restart may have another environment.
     let environment = std::mem::take(&mut options.environment);
     let hash = hex::encode(Sha256::digest(serde_json::to_vec(&(&request, &options)).map_err(wrong)?));
-    Ok((request, Options { environment, ..options }, hash))
+    options.environment = environment;
+    Ok((request, options, hash))
 }
 
 impl Operations {
@@ -129,19 +130,8 @@ impl Operations {
         let launch = Launch { caller, request, options, requirements };
         launch.mistake().map_or(Ok(()), |mistake| Err(bad_request(mistake)))?;
         let place = self.take_place(&launch.caller)?;
-        let operation = Operation {
-            id: new_id(),
-            kind: kind.to_owned(),
-            summary: launch.requirements.summary.clone(),
-            cluster: launch.requirements.cluster.clone(),
-            by: launch.caller.name.clone(),
-            state: OperationState::Running,
-            created_at: Timestamp::now(),
-            ended_at: None,
-            exit: None,
-            question: None,
-            error: None,
-        };
+        let mut operation = Operation::new(new_id(), kind, &launch.requirements.summary, &launch.caller.name);
+        operation.cluster.clone_from(&launch.requirements.cluster);
         let (permission, process) = (launch.requirements.permission, Process::own());
         let process = process.map_err(|error| Problem::internal(&error))?;
         let record = Record::new(operation, permission, key, request_sha256, process);
@@ -249,7 +239,7 @@ async fn list(
         let is_wanted = |operation: &Operation| query.cluster.is_none() || operation.cluster == query.cluster;
         let found = found.map(|record| record.map(|record| record.operation));
         let wanted = found.filter(|found| found.as_ref().map_or(true, is_wanted)).take(query.limit.unwrap_or(100));
-        Ok(Json(OperationList { operations: stored(wanted.collect())? }))
+        Ok(Json(OperationList::new(stored(wanted.collect())?)))
     })
     .await
 }
@@ -285,7 +275,7 @@ async fn events(
         let page = blocking(move || {
             // In this order: an operation stores its last events before it ends.
             let operation = operations.find(&id, &caller)?.operation;
-            Ok(EventPage { operation, events: stored(operations.store.events(&id, query.after))? })
+            Ok(EventPage::new(operation, stored(operations.store.events(&id, query.after))?))
         });
         let page = page.await?;
         if !page.events.is_empty() || page.operation.state != OperationState::Running || !backoff.wait().await {

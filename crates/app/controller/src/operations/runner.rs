@@ -68,19 +68,6 @@ struct Progress {
     cluster: Option<ClusterName>,
 }
 
-pub(super) fn event(kind: EventKind, text: impl Into<String>) -> OperationEvent {
-    OperationEvent {
-        number: 0,
-        at: Timestamp::now(),
-        kind,
-        text: text.into(),
-        node: None,
-        stream: None,
-        run: None,
-        plan: None,
-    }
-}
-
 impl Runner {
     /// Takes the operation over from the controller. Fails if it has been marked as interrupted meanwhile.
     pub fn claim(job: &Job, context: &Context) -> Result<Self, Failure> {
@@ -133,7 +120,7 @@ impl Runner {
         let mut requests = record.map(|record| record.cancelled_by).unwrap_or_default();
         requests.extend(std::iter::repeat_n("a signal".to_owned(), signals));
         if let Some(first) = requests.first().filter(|_| !cancelled.is_cancelled()) {
-            self.add(event(EventKind::Notice, format!("Cancelled by {first}.")));
+            self.add(OperationEvent::new(EventKind::Notice, format!("Cancelled by {first}.")));
             cancelled.cancel();
         }
         if requests.len() > usize::from(stops_itself.load(Ordering::SeqCst)) {
@@ -167,22 +154,21 @@ impl Runner {
             if std::mem::replace(&mut progress.has_dropped, true) {
                 return;
             }
-            new = event(EventKind::Notice, "There are too many events: further output is left out.");
+            new = OperationEvent::new(EventKind::Notice, "There are too many events: further output is left out.");
         }
         new.text = self.for_client(&new.text);
         progress.events += 1;
         progress.event_bytes += serde_json::to_vec(&new).map_or(0, |text| text.len());
-        let number = progress.events;
-        progress.unsaved.push(OperationEvent { number, ..new });
+        new.number = progress.events;
+        progress.unsaved.push(new);
     }
 
     /// A line that a command on a node has printed.
     pub fn output(&self, node: &str, stream: LogStream, text: &str) {
-        self.add(OperationEvent {
-            node: Some(node.to_owned()),
-            stream: Some(stream),
-            ..event(EventKind::Output, text)
-        });
+        let mut line = OperationEvent::new(EventKind::Output, text);
+        line.node = Some(node.to_owned());
+        line.stream = Some(stream);
+        self.add(line);
     }
 
     pub(super) fn set_cluster(&self, cluster: &ClusterName) {
@@ -224,19 +210,16 @@ impl Runner {
             progress.questions
         };
         store.change(id, |record| {
-            record.operation.question = Some(Question {
-                number,
-                text: self.for_client(text),
-                kind: Some(question.kind.as_str().to_owned()),
-                subjects: question.subjects.iter().map(|subject| self.for_client(subject)).collect(),
-            });
+            let subjects = question.subjects.iter().map(|subject| self.for_client(subject)).collect();
+            let asked = Question::new(number, self.for_client(text), question.kind.as_str(), subjects);
+            record.operation.question = Some(asked);
             (record.operation.state, record.questions) = (OperationState::Asking, number);
         })?;
         let mut backoff = Backoff::new(TICK, TICK).within(ANSWER_TIMEOUT);
         while let Some(record) = store.get(id)?.filter(|_| !cancelled.is_cancelled()) {
             match record.answer.filter(|(answer, _)| answer.question == number) {
                 Some((answer, by)) if answer.yes => {
-                    self.add(event(EventKind::Notice, format!("{text} Confirmed by {by}.")));
+                    self.add(OperationEvent::new(EventKind::Notice, format!("{text} Confirmed by {by}.")));
                     return Ok(true);
                 }
                 Some((_, by)) => return refuse(ErrorCode::Declined, format!("{by} has declined: {text}"), ""),
@@ -307,7 +290,7 @@ impl Runner {
         result.extend(field.map(|field| (field.field.to_owned(), document)));
         if self.0.returns_files {
             let skipped = |path: &std::path::Path| {
-                self.add(event(
+                self.add(OperationEvent::new(
                     EventKind::Warning,
                     format!("{} is left out: a result holds only regular files", path.display()),
                 ));

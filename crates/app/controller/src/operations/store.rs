@@ -359,15 +359,10 @@ mod tests {
     fn old_operations_leave_nothing_unless_they_still_run() {
         let documents = Documents::in_memory();
         let (store, ended, running) = (OperationStore::new(&documents), record("a"), record("b"));
-        let event = |number| OperationEvent {
-            number,
-            at: Timestamp::now(),
-            kind: EventKind::Notice,
-            text: String::new(),
-            node: None,
-            stream: None,
-            run: None,
-            plan: None,
+        let event = |number| {
+            let mut event = OperationEvent::new(EventKind::Notice, "");
+            event.number = number;
+            event
         };
         let id = &ended.operation.id;
         store.create(&running, None).unwrap();

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use super::launch::Launch;
 use super::routes::Operations;
-use super::runner::event;
 use super::store::{Process, Record, Takeover};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +38,8 @@ struct SavedRequest {
 pub(super) fn saved_request(launch: &Launch) -> Option<Vec<u8>> {
     let Launch { caller, request, options, .. } = launch;
     let is_repeatable = match request {
-        AnyRequest::Up(up) => up.source.replace.is_none(),
+        // A second replacement or restore would discard what the node has written since the first.
+        AnyRequest::Up(up) => up.source.replace.is_none() && up.source.restore.is_empty() && !up.source.new_repository,
         // Without a number, a second rollback could go further back.
         AnyRequest::Rollback(rollback) => rollback.version.is_some(),
         AnyRequest::Scale(_) | AnyRequest::Start(_) | AnyRequest::Stop(_) | AnyRequest::Down(_) => true,
@@ -102,9 +102,13 @@ async fn take_over(operations: &Operations, id: &str) -> Result<(), Failure> {
         }
     })?;
     let Some(taken) = taken.filter(|taken| taken.process == own) else { return Ok(()) };
-    let notice = event(EventKind::Notice, "The machine of this operation has failed. Another controller continues it.");
+    let mut notice = OperationEvent::new(
+        EventKind::Notice,
+        "The machine of this operation has failed. Another controller continues it.",
+    );
     if let Ok(last) = store.last_event(id) {
-        store.add_events(id, &[OperationEvent { number: last + 1, ..notice }]).ok();
+        notice.number = last + 1;
+        store.add_events(id, &[notice]).ok();
     }
     // A start that fails is stored as the result of the operation.
     operations.launch(Launch { caller, request, options, requirements }, taken.operation, place).ok();
@@ -139,7 +143,8 @@ mod tests {
             (None, Confirm::Yes, Confirm::Yes),
         ] {
             let start = serde_json::from_value(json!({ "cluster": "demo", "apply": { "expect_plan": hash } })).unwrap();
-            let options = Options { confirm: given, ..Options::default() };
+            let mut options = Options::default();
+            options.confirm = given;
             let rest = SavedRequest { role: Role::Admin, request: AnyRequest::Start(start), options }.for_the_rest();
             assert!(matches!(rest.request, AnyRequest::Start(start) if start.apply.expect_plan.is_none()));
             assert_eq!(rest.options.confirm, left);

@@ -6,4 +6,4 @@ mod operations;
 mod record;
 mod schemas;
 
-pub(crate) use schemas::Schemas;
+use schemas::Schemas;

@@ -10,14 +10,14 @@ use crate::release;
 const LOCATION: &str = "urn:muster:released";
 
 /// A released document that contains schemas.
-pub(crate) struct Schemas {
+pub(super) struct Schemas {
     document: Value,
     compiler: boon::Compiler,
     compiled: boon::Schemas,
 }
 
 impl Schemas {
-    pub(crate) fn openapi() -> Self {
+    pub(super) fn openapi() -> Self {
         Self::read("openapi/controller.json")
     }
 
@@ -33,7 +33,7 @@ impl Schemas {
         Self { document, compiler, compiled: boon::Schemas::new() }
     }
 
-    pub(crate) fn operation_kinds(&self) -> BTreeSet<String> {
+    pub(super) fn operation_kinds(&self) -> BTreeSet<String> {
         let paths = self.document["paths"].as_object().unwrap().keys();
         let kinds = paths.filter_map(|path| path.strip_prefix("/api/v1/operations/"));
         kinds.filter(|kind| !kind.starts_with("{id}")).map(str::to_owned).collect()

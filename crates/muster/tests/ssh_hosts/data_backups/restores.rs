@@ -1,5 +1,7 @@
 //! Restores of single files and of whole data, also when they are killed.
 
+use muster_client::request::{Confirm, Options, Source, Up};
+use muster_client::{Client, Endpoint};
 use muster_testkit::wait_for;
 
 use super::{PAGES, READ, RUN_TIME_MAX, Site, WIKI, WRITE, WRITTEN};
@@ -32,7 +34,7 @@ fn a_lost_disk_comes_back_from_a_server_and_plain_restic_reads_the_backup() {
     // From now on it waits for its data, as after a boot.
     site.on("a1", "systemctl start wiki");
     site.fails("up --yes", &["--restore"]);
-    site.run("up --yes --restore wiki-1").success();
+    restore_through_api(&site, "wiki-1");
     assert_eq!(site.on("a1", READ), WRITTEN);
     assert_eq!(
         site.on("a1", "systemctl is-active wiki; ls -A /data /var/log | grep -e restore -e wiki"),
@@ -179,4 +181,22 @@ fn a_rebuilt_cluster_gets_its_kept_defaults_before_its_units_start() {
     assert_eq!(site.on("a1", READ), WRITTEN);
     assert_eq!(site.on("a1", "cat /etc/mode; sort -u /var/log/wiki-starts"), "old old");
     site.run("plan --detailed-exitcode").success();
+}
+
+/// Sends `up` with `restore` to a controller.
+fn restore_through_api(site: &Site, node: &str) {
+    let mut controller = site.lab.sandbox.start(&["serve", "--jsonl", "--dry-run", "--listen=127.0.0.1:0"]);
+    let line = controller.wait_line(muster_testkit::PATIENCE, |_| true).unwrap();
+    let serving: serde_json::Value = serde_json::from_str(&line).unwrap();
+    let client = Client::new(Endpoint::Socket(serving["socket"].as_str().unwrap().into())).unwrap();
+
+    let mut up = Up::new(Source::cluster("lab".parse().unwrap()));
+    up.source.restore.push(node.to_owned());
+    let mut options = Options::default();
+    options.confirm = Confirm::Yes;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(client.run(&up, &options)).unwrap();
+
+    controller.signal(nix::sys::signal::Signal::SIGTERM);
+    controller.wait().success();
 }
