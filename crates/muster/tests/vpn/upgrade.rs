@@ -13,12 +13,10 @@ fn hosts_keep_their_work_and_access_and_the_released_python_package_operates_the
     let sites = NatSites::new(&["hub1", "hub2", "hub3", "a3"], &program);
     let _inside = sites.enter();
     let postgres = Postgres::start();
-    postgres.psql("postgres", "CREATE DATABASE muster_back OWNER muster");
 
     let sandbox = postgres
         .configure(Sandbox::new(&program))
         .with_variable("sites", sites.config().parent().unwrap().display().to_string())
-        .with_variable("EMPTY_DATABASE", format!("{}_back", postgres.url()))
         .with_variable("TODAY", crate::program().display().to_string())
         .with_variable("PYTHONPATH", source.join("python").display().to_string());
     let scripts = ["recipes/site/functions", "vpn/scripts/functions", "vpn/scripts/upgrade"];

@@ -35,7 +35,7 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
     }
     let mut variables = Vec::new();
     if tests.uses_release_build() {
-        variables.push(("MUSTER_TEST_PROGRAM", bench::build()?));
+        variables.push(("MUSTER_TEST_PROGRAM", todays_program()?));
     }
     if let Some(commit) = released {
         variables.push(("MUSTER_TEST_RELEASED", released::build(commit)?.program));
@@ -70,6 +70,14 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
 
     parts.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(parts)
+}
+
+/// The release build, unless `MUSTER_TEST_PROGRAM` names another one, such as a debug build.
+pub(super) fn todays_program() -> Result<PathBuf> {
+    match std::env::var_os("MUSTER_TEST_PROGRAM") {
+        Some(program) => Ok(fs_err::canonicalize(program)?),
+        None => bench::build(),
+    }
 }
 
 impl TestProgram {

@@ -1,10 +1,10 @@
-//! Operates clusters of a released version with today's program, and goes back to the released one.
+//! Upgrades and operates the clusters of the releases with today's program, and opens their states and backups.
 
 mod place;
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::json;
 use xtask::soaks::Tests;
 use xtask::soaks::record::Outcome;
@@ -13,8 +13,8 @@ use super::released::{self, Released};
 use super::{Part, test_programs};
 use crate::soak::upgrade::place::{Installation, UpgradeSetup};
 
-/// Versions 0.3 and 0.4. Their clusters must remain usable, and they must be able to return.
-const RECENT: [&str; 2] = ["ad2c402", "4548ccf4"];
+/// Versions 0.3, 0.4 and 0.5. One `up` must upgrade their clusters.
+const RECENT: [&str; 3] = ["ad2c402", "4548ccf4", "0feac4ab"];
 /// The releases before these. Their states and backups must open.
 const OLDER: [&str; 2] = ["b4b516b", "9ac127e"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -29,34 +29,33 @@ const IN_NODE: &str = "/run/muster/bin/muster";
 enum Scenario {
     /// Today's program takes over, from this place.
     Operate(Installation),
-    /// Then the released program returns.
-    GoBack,
     /// Today's program opens the state, and restores the backup of the released one.
     Restore,
 }
 
-const SCENARIOS: [(&str, Scenario); 4] = [
+const SCENARIOS: [(&str, Scenario); 3] = [
     ("replaced", Scenario::Operate(Installation::Replaced)),
     ("beside", Scenario::Operate(Installation::Beside)),
-    ("downgrade", Scenario::GoBack),
     ("restored", Scenario::Restore),
 ];
 
 pub(super) fn parts(commit: Option<&str>) -> Result<Vec<Part>> {
     muster_testkit::require_nodes();
-    let today = crate::bench::build()?;
+    let today = test_programs::todays_program()?;
     let mut parts = Vec::new();
-    for commit in commit.map_or_else(|| [OLDER, RECENT].concat(), |commit| vec![commit]) {
+    for commit in commit.map_or_else(|| [&OLDER[..], &RECENT].concat(), |commit| vec![commit]) {
         let applies = |scenario| matches!(scenario, Scenario::Restore) || !OLDER.contains(&commit);
         for (name, scenario) in SCENARIOS.into_iter().filter(|(_, scenario)| applies(*scenario)) {
             let (name, commit, today) = (format!("{name} {commit}"), commit.to_owned(), today.clone());
             let run = move |figures: &mut Vec<String>| run(&released::build(&commit)?, &today, scenario, figures);
             parts.push(Part { name, run: Box::new(run) });
         }
+        if !OLDER.contains(&commit) {
+            let on_hosts = Tests::new("--workspace --test vpn", &["upgrade::"]).with_packages(&["jq"]);
+            let on_hosts = test_programs::parts(&on_hosts, Some(commit))?;
+            parts.extend(on_hosts.into_iter().map(|part| Part { name: format!("hosts {commit}"), ..part }));
+        }
     }
-
-    let on_hosts = Tests::new("--workspace --test vpn", &["upgrade::"]).with_packages(&["jq"]);
-    parts.extend(test_programs::parts(&on_hosts, Some(commit.unwrap_or(RECENT[0])))?);
     Ok(parts)
 }
 
@@ -65,44 +64,56 @@ fn run(released: &Released, today: &Path, scenario: Scenario, figures: &mut Vec<
     match scenario {
         Scenario::Operate(installation) => {
             let mut place = UpgradeSetup::new(released, today, installation)?;
-            let restarted = operate(&mut place)?;
+            operate(&mut place)?;
             figures.push(format!("commands {}", place.commands));
-            figures.push(format!("agents-restarted-by-upgrade {restarted}"));
         }
-        Scenario::GoBack => go_back(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?,
         Scenario::Restore => restore(&mut UpgradeSetup::new(released, today, Installation::Beside)?)?,
     }
     Ok(Outcome::Passed)
 }
 
-/// Performs every operation on a cluster of the released program. Returns the number of agents that `upgrade` restarted.
-fn operate(place: &mut UpgradeSetup) -> Result<usize> {
+/// Performs every operation on a cluster of the released program.
+fn operate(place: &mut UpgradeSetup) -> Result<()> {
     place.create_with_released()?;
     place.install_today()?;
-    inspect(place)?;
-    edit(place, "for the released agents")?;
+    preview(place)?;
+    look(place)?;
     place.check_agents(&place.released_version.clone())?;
-    let restarted = upgrade(place)?;
-    inspect(place)?;
+    upgrade(place)?;
     edit(place, "after the upgrade")?;
-    if restarted > 0 && place.is_of_0_3() {
-        remove_files(place)?;
-    }
+    remove_file(place)?;
     scale(place)?;
     power(place)?;
     resize(place)?;
-    place.remove()?;
-    Ok(restarted)
+    place.remove()
 }
 
-fn inspect(place: &mut UpgradeSetup) -> Result<()> {
+/// The preview lists all agents, and leaves the state to the released program.
+fn preview(place: &mut UpgradeSetup) -> Result<()> {
+    let preview = place.today(&["upgrade", "--dry-run"])?;
+    let cluster = &preview["clusters"][0];
+    let is_right = cluster["behind"].as_array().map(Vec::len) == Some(ALL.len()) && cluster["problems"] == json!([]);
+    ensure!(is_right && !cluster["notes"].to_string().contains("slurm"), "the preview is wrong: {preview:#}");
+    ensure!(preview["backup"].is_string(), "the preview does not announce the conversion: {preview:#}");
+    place.released(&["status"]).success();
+    Ok(())
+}
+
+/// `status` and `plan` work before the upgrade, and no machine is to be replaced.
+fn look(place: &mut UpgradeSetup) -> Result<()> {
     place.check(&ALL, "ready")?;
     let plan = place.today(&["plan"])?;
     for verb in ["create", "start", "replace", "remove"] {
         ensure!(plan["summary"][verb] == 0, "the plan for an unchanged file wants to {verb} nodes: {plan:#}");
     }
-    let up = place.today(&["up"])?;
+    Ok(())
+}
+
+/// One `up` upgrades all agents. Sandbox nodes restart for that, so it needs consent.
+fn upgrade(place: &mut UpgradeSetup) -> Result<()> {
+    let up = place.today(&["up", "--yes"])?;
     ensure!(up["counts"]["failed"] == 0 && up["counts"]["replaced"] == 0, "`up` has replaced or lost nodes: {up:#}");
+    place.check_agents(VERSION)?;
     place.check(&ALL, "ready")?;
     let plan = place.today(&["plan"])?;
     ensure!(plan["summary"]["keep"] == ALL.len(), "the plan is not empty after `up`: {plan:#}");
@@ -132,20 +143,18 @@ fn edit(place: &mut UpgradeSetup, text: &'static str) -> Result<()> {
     place.today(&["plan", "--detailed-exitcode"]).map(drop)
 }
 
-/// A new file leaves the nodes again. One of the released version has no record, so it is kept and listed.
-fn remove_files(place: &mut UpgradeSetup) -> Result<()> {
-    for path in ["/etc/message.new", "/etc/other"] {
-        place.write_with_path(path);
-        place.today(&["up"])?;
-    }
-    for (node, found) in place.exec(&WEB, &["find", "/etc", "-name", "message*"])? {
-        ensure!(found == "/etc/message\n", "{node} has the wrong files: {found}");
-    }
+/// A file of the released program leaves the nodes, or is listed as kept if its agent had not recorded it.
+fn remove_file(place: &mut UpgradeSetup) -> Result<()> {
+    place.write_with_path("/etc/other");
+    place.today(&["up", "--yes"])?;
     let status = place.today(&["status"])?;
-    ensure!(status["kept"][0]["item"] == "file:/etc/message", "the old file is not listed: {status:#}");
+    let is_kept = status["kept"].to_string().contains("file:/etc/message");
+    for (node, found) in place.exec(&WEB, &["find", "/etc", "-name", "message"])? {
+        ensure!(found.is_empty() != is_kept, "{node} has `{found}`, which does not fit the status: {status:#}");
+    }
 
     place.write_file();
-    place.today(&["up"]).map(drop)
+    place.today(&["up", "--yes"]).map(drop)
 }
 
 /// The web server behind the published port, and the task queue with its worker.
@@ -157,30 +166,6 @@ fn check_services(place: &mut UpgradeSetup) -> Result<()> {
     let done = place.exec(&["tasks-1"], &[IN_NODE, "task", "submit", "--wait", "--", "echo", "done"])?;
     ensure!(done["tasks-1"] == "done\n", "the worker runs no task: {done:?}");
     Ok(())
-}
-
-/// Agents are restarted if today's program has a higher version number, and the nodes start with it.
-fn upgrade(place: &mut UpgradeSetup) -> Result<usize> {
-    let restarts = match (place.released_version != VERSION, place.installation) {
-        (false, _) => 0,
-        (true, Installation::Replaced) => ALL.len(),
-        (true, Installation::Beside) => {
-            let failed = place.today_fails(&["upgrade"])?;
-            ensure!(failed.contains("start with another program"), "`upgrade` gives no reason: {failed}");
-            return Ok(0);
-        }
-    };
-    let preview = place.today(&["upgrade", "--dry-run"])?;
-    let cluster = &preview["clusters"][0];
-    let is_right = cluster["behind"].as_array().map(Vec::len) == Some(restarts) && cluster["problems"] == json!([]);
-    ensure!(is_right && !cluster["notes"].to_string().contains("slurm"), "the preview is wrong: {preview:#}");
-    let upgraded = place.today(&["upgrade"])?;
-    let nodes = upgraded["nodes"].as_array().context("the document has nodes")?;
-    ensure!(nodes.len() == restarts, "`upgrade` should restart {restarts} agents: {upgraded:#}");
-    place.check_agents(VERSION)?;
-    place.check(&ALL, "ready")?;
-    check_services(place)?;
-    Ok(restarts)
 }
 
 fn scale(place: &mut UpgradeSetup) -> Result<()> {
@@ -209,65 +194,55 @@ fn power(place: &mut UpgradeSetup) -> Result<()> {
     check_services(place)
 }
 
-/// Supervisors that cannot change the limits of a machine get new machines instead; the plan must know which they are.
+/// The nodes keep their machines.
 fn resize(place: &mut UpgradeSetup) -> Result<()> {
     place.memory = "256M";
     place.write_file();
     let plan = place.today(&["plan"])?;
-    let number = |verb: &str| plan["summary"][verb].as_u64().unwrap_or_default();
-    let (replaced, changed) = (number("replace"), number("replace") + number("configure"));
-    ensure!(changed == 2 && number("keep") == 1, "two nodes should get another size: {plan:#}");
-    let resized = place.today(&["up", "--yes", &format!("--allow-destroy={replaced}")])?;
-    ensure!(
-        resized["counts"]["replaced"] == replaced && resized["counts"]["failed"] == 0,
-        "not as planned: {resized:#}"
-    );
-    if replaced > 0 {
-        place.expect_new_machines(&WEB);
-    }
+    ensure!(plan["summary"]["configure"] == 2 && plan["summary"]["keep"] == 1, "two nodes need another size: {plan:#}");
+    let resized = place.today(&["up", "--yes"])?;
+    ensure!(resized["counts"]["failed"] == 0, "not as planned: {resized:#}");
     place.check(&ALL, "ready")?;
     let plan = place.today(&["plan"])?;
     ensure!(plan["summary"]["keep"] == ALL.len(), "the plan is not empty after another size: {plan:#}");
     Ok(())
 }
 
-/// Follows the guide to upgrades.
-fn go_back(place: &mut UpgradeSetup) -> Result<()> {
-    place.create_with_released()?;
-    edit(place, "by today's program")?;
-    if place.is_of_0_3() {
-        check_refusals(place)?;
-        place.stop_todays_reaper()?;
-        place.move_state_away()?;
-        place.released(&["state", "restore", &place.backup_of_conversion(), "--yes"]).success();
-    }
-
-    place.released(&["up", "--yes"]).success();
-    place.check(&ALL, "ready")?;
-    check_services(place)?;
-    place.remove()
-}
-
+/// Opens the state of the released program, and then its backup in place of a lost state.
 fn restore(place: &mut UpgradeSetup) -> Result<()> {
     place.create_with_released()?;
+    place.released(&["operator", "add", "ada"]).success();
+    // All releases know the command under this name.
     place.released(&["backup", "before"]).success();
-    inspect(place)?;
+    preview(place)?;
+    check_contents(place)?;
+    check_refusals(place)?;
 
     place.move_state_away()?;
+    place.today(&["state", "verify", "before"])?;
     place.today(&["state", "restore", "before", "--yes"])?;
-    // A restore leaves out the expiry, whose date may have passed.
-    let plan = place.today(&["plan"])?;
-    let changes = plan["changes"].as_array().context("a plan has changes")?;
-    let is_only_expiry = changes.len() == 1 && changes[0].to_string().contains("expiry");
-    ensure!(is_only_expiry && plan["summary"]["keep"] == ALL.len(), "the restore has lost something: {plan:#}");
-    place.today(&["up", "--yes"])?;
-    inspect(place)?;
+    check_contents(place)?;
+    upgrade(place)?;
     place.remove()
 }
 
-/// The released program would erase what it does not know, such as the protection of a machine.
+/// The records of the nodes, the keys, the saved file, the operators and the audit log.
+fn check_contents(place: &mut UpgradeSetup) -> Result<()> {
+    look(place)?;
+    let saved = place.today(&["plan", "--saved"])?;
+    ensure!(saved["actions"].as_array().map(Vec::len) == Some(ALL.len()), "the saved file is incomplete: {saved:#}");
+    let history = place.today(&["history"])?;
+    ensure!(history["current"] == 1, "the saved file is no version: {history:#}");
+    let operators = place.today(&["operator", "ls"])?;
+    ensure!(operators.to_string().contains("ada"), "the operator is lost: {operators:#}");
+    let audit = place.today(&["audit", place::CLUSTER])?;
+    ensure!(audit.to_string().contains("echo kept"), "the first command is not in the audit log: {audit:#}");
+    Ok(())
+}
+
+/// The released program would ignore or erase what it does not know.
 fn check_refusals(place: &mut UpgradeSetup) -> Result<()> {
-    for line in ["up --yes", "scale web=1 --yes", "down --yes", "state sweep --yes", "operator add ada"] {
+    for line in ["up --yes", "scale web=3 --yes", "down --yes"] {
         let output = place.released(&line.split(' ').collect::<Vec<_>>());
         let is_refused = output.code != 0 && output.stderr.contains("newer version");
         ensure!(is_refused, "the released program does not refuse the state: {output}");

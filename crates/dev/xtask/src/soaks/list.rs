@@ -741,17 +741,15 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "upgrade",
-        what: "Builds the programs of versions 0.3 and 0.4, and creates a cluster with each of them: nodes \
+        what: "Builds the programs of the releases, and creates a cluster with each of them: nodes \
                that know each other, and one with a service behind a published port and a task queue with its worker. \
-               Today's program then takes over, once at the same path and once at another one, while the supervisor \
-               and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec` and an edit, each before and \
-               after `upgrade`; then `scale`, `node reboot`, `stop`, `start`, another size, `down`. At the same path, \
-               the agents must reach today's version; at another one, `upgrade` must say why they cannot. No machine \
-               may be replaced without need, no task lost, and nothing left. Then 0.4 must take over again; \
-               0.3 must refuse the converted state, and restore the backup of the conversion. \
-               Today's program opens the states and backups of all four releases. \
-               Another part upgrades SSH hosts with a service, a \
-               CA, a VPN and state in PostgreSQL, and operates them with the Python package of the earlier commit.",
+               Today's program takes over from 0.3, 0.4 and 0.5, once at the same path and once at another one. \
+               `upgrade --dry-run`, `status` and `plan` work first; one `up` must then upgrade all agents. An edit, \
+               `scale`, `node reboot`, `stop`, `start`, another size and `down` follow. No machine may be replaced, no \
+               task lost, and nothing left. Today's program opens the states and backups of all five releases, with \
+               their operators and audit logs, and each release must refuse the converted state. \
+               Further parts upgrade SSH hosts with a service, a CA, a VPN and state in PostgreSQL, and operate them \
+               with the Python package of the earlier commit.",
         sources: &[
             PROGRAM,
             SANDBOX,
@@ -769,7 +767,7 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "released-guides",
-        what: "Follows the guides of release 0.4 that need only sandbox nodes, with today's program. Their commands \
+        what: "Follows the guides of release 0.5 that need only sandbox nodes, with today's program. Their commands \
                and files must work unchanged, and print what the pages expect.",
         sources: &[
             PROGRAM,

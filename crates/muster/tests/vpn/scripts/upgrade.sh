@@ -26,57 +26,46 @@ works() { # MESSAGE
     expect "$authority" at hub2 'sha256sum /etc/web/ca.pem'
     expect '^1$' at hub2 'wc -l </srv/runs'
 }
-servers() { for host in hub2 hub3; do at $host "pgrep -f '^python3 -m http' || echo none"; done; }
 edit() { sed -i "s|/srv/message: [a-z]*|/srv/message: $1|" cluster.yaml; }
 works first
-before=$(servers)
 
 use() { cp --remove-destination "$1" "$(command -v muster)"; }
 cp "$(command -v muster)" released
 serve
 use "$TODAY"
-muster status
-muster plan
+# While the released controller runs, only the preview works, and nothing is converted.
 muster upgrade --dry-run | tee notes
-expect 'state will be converted.*from 0[.]3.* on .*pooler.*muster ca show.*Elastic IP' paste -s notes
+expect 'converts the state.*from 0[.][345].* on ' paste -s notes
 refused 0 grep -ciE 'slurm|BMC|Alertmanager' notes
-refused 'restart .muster serve' muster upgrade
-refused 'controller of an older version' muster operator add guest
+for command in status plan up upgrade 'operator add guest'; do
+    # shellcheck disable=SC2086
+    refused 'restart .muster serve' muster $command
+done
 kill $!
 wait $!
 trap - EXIT
-# Until the first change, the released program can still use the state.
 ./released up --yes
-muster up
-edit second
-muster up
-works second
-test "$(servers)" = "$before"
 
-muster upgrade
+muster status
+muster plan
+refused 'newer version' ./released up --yes
+refused 'newer version' ./released ca revoke lab kept
+works first
+
+muster up --yes
 for host in hub1 hub2 hub3; do
     expect "^$(muster --version | cut -d' ' -f1,2)" at $host "/proc/\$(pgrep -nf '[m]achine-agent')/exe --version"
 done
-muster up
 muster plan --detailed-exitcode
-works second
-muster state verify released.backup
-saved=$XDG_STATE_HOME/muster/before-format-4/state.muster-backup
-muster state backup today.backup
-
-# The way back of the guide.
-use released
-edit back
-refused 'newer version' muster up --yes
-refused 'newer version' muster ca revoke lab kept
-export XDG_STATE_HOME=$PWD/back MUSTER_STORE=$EMPTY_DATABASE
-refused 'newer version' muster state restore today.backup --yes
-muster state restore "$saved" --key-file "$MUSTER_STORE_KEY_FILE" --yes
-muster up --yes
-works back
-use "$TODAY"
+works first
 edit second
-muster up --yes
+muster up
+works second
+
+muster state verify released.backup
+muster state verify "$XDG_STATE_HOME/muster/before-format-5/state.muster-backup" --key-file "$MUSTER_STORE_KEY_FILE"
+muster state backup today.backup
+refused 'newer version' env XDG_STATE_HOME="$PWD/other" MUSTER_STORE=sqlite ./released state restore today.backup --yes
 
 edit third
 python3 -B - <<'END'
@@ -91,10 +80,6 @@ END
 works third
 muster rollback --yes
 works second
-
-edit fourth
-muster up --yes
-works fourth
 
 serve
 expect 200 status_with "$token"

@@ -1,4 +1,4 @@
-//! A sandbox with one cluster in which the released program and today's work with the same state.
+//! A sandbox with one cluster that the released program creates, and today's takes over.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -15,7 +15,7 @@ use xtask::shell::{command, read};
 
 use crate::soak::released::Released;
 
-const CLUSTER: &str = "moved";
+pub(super) const CLUSTER: &str = "moved";
 /// Nodes that know each other, and one with a service behind a published port and a task queue with its worker. They are
 /// started on every boot, because nodes of the image `host` have no service manager. `expires` adds a second process that
 /// outlives `up`.
@@ -47,15 +47,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How today's program gets onto a machine that has the released one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Installation {
-    /// To the same path, as by a package manager: the released supervisor starts nodes with today's program from then on.
+    /// To the same path, as by a package manager.
     Replaced,
-    /// To another path: the released supervisor keeps starting nodes with the released program.
+    /// To another path, while the released supervisor still runs the released program.
     Beside,
 }
 
 pub(super) struct UpgradeSetup {
     sandbox: Sandbox,
-    pub(super) installation: Installation,
+    installation: Installation,
     released: PathBuf,
     today: PathBuf,
     pub(super) released_version: String,
@@ -67,8 +67,6 @@ pub(super) struct UpgradeSetup {
     port: u16,
     /// The machine of each node, by name.
     machines: BTreeMap<String, String>,
-    /// The process id and command line of the cluster's supervisor.
-    supervisor: String,
     /// Commands that today's program has carried out.
     pub(super) commands: usize,
 }
@@ -97,7 +95,6 @@ impl UpgradeSetup {
             today: today.to_owned(),
             port: free_port(),
             machines: BTreeMap::new(),
-            supervisor: String::new(),
             commands: 0,
         };
         place.write_file();
@@ -134,32 +131,16 @@ impl UpgradeSetup {
         self.created(&up, &self.released.clone())
     }
 
-    /// Fails if that of the released program still runs, which can remove nothing from a converted state.
-    pub(super) fn stop_todays_reaper(&self) -> Result<()> {
-        let reaper: Value = serde_json::from_slice(&fs_err::read(self.sandbox.state().join("reaper.lock"))?)?;
-        ensure!(reaper["version"] == super::VERSION, "the reaper was not replaced: {reaper}");
-        read(command("kill", &[reaper["pid"].to_string()])).map(drop)
-    }
-
-    pub(super) fn is_of_0_3(&self) -> bool {
-        self.released_version.starts_with("0.3")
-    }
-
-    pub(super) fn backup_of_conversion(&self) -> String {
-        self.sandbox.state().join("before-format-4/state.muster-backup").display().to_string()
-    }
-
     pub(super) fn move_state_away(&self) -> Result<()> {
         let mut shell = command("sh", &["-c", r#"mv muster.db* documents.db* "$0""#]);
         shell.arg(self.sandbox.work()).current_dir(self.sandbox.state());
         read(shell).map(drop)
     }
 
-    /// Remembers the machines and the supervisor, and submits the first task with the program that created the cluster.
+    /// Remembers the machines, and submits the first task with the program that created the cluster.
     fn created(&mut self, up: &Value, program: &Path) -> Result<()> {
         ensure!(up["counts"]["created"] == 3, "the cluster was not created: {up:#}");
         self.machines = nodes(up).map(|node| (node.name.to_owned(), node.machine.to_owned())).collect();
-        self.supervisor = self.running_supervisor()?;
         let words = ["exec", "tasks-1", "--", super::IN_NODE, "task", "submit", "--wait", "--", "echo", "kept"];
         let first = self.run(program, &words).success();
         ensure!(first.stdout.contains("kept"), "the first task failed: {first}");
@@ -172,14 +153,6 @@ impl UpgradeSetup {
         let output = self.sandbox.muster(&[&["--json"], words].concat());
         ensure!(output.code == 0, "today's program failed: {output}");
         Ok(output.json())
-    }
-
-    /// Runs a command of today's program, which must fail, and returns its messages.
-    pub(super) fn today_fails(&mut self, words: &[&str]) -> Result<String> {
-        self.commands += 1;
-        let output = self.sandbox.muster(words);
-        ensure!(output.code != 0, "this should have failed: {output}");
-        Ok(output.stderr)
     }
 
     pub(super) fn released(&self, words: &[&str]) -> Output {
@@ -200,8 +173,7 @@ impl UpgradeSetup {
         Running::start(command).wait()
     }
 
-    /// Checks that the cluster has exactly these nodes, in this phase, on the same machines as before, and that the supervisor
-    /// is still the one that was started first.
+    /// Checks that the cluster has exactly these nodes, in this phase, on the same machines as before, and one supervisor.
     pub(super) fn check(&mut self, names: &[&str], phase: &str) -> Result<()> {
         self.commands += 1;
         let output = self.sandbox.muster(&["--json", "status"]);
@@ -217,9 +189,7 @@ impl UpgradeSetup {
             ensure!(machine == node.machine, "{} was on {machine} before: {status:#}", node.name);
         }
         self.machines.retain(|name, _| names.contains(&name.as_str()));
-        let supervisor = self.running_supervisor()?;
-        ensure!(supervisor == self.supervisor, "the supervisor was {}, now it is {supervisor}", self.supervisor);
-        Ok(())
+        self.require_one_supervisor()
     }
 
     /// Checks that the agents of all nodes have this version.
@@ -230,17 +200,12 @@ impl UpgradeSetup {
         Ok(())
     }
 
-    /// After these nodes were replaced on purpose.
-    pub(super) fn expect_new_machines(&mut self, names: &[&str]) {
-        self.machines.retain(|name, _| !names.contains(&name.as_str()));
-    }
-
-    fn running_supervisor(&self) -> Result<String> {
+    fn require_one_supervisor(&self) -> Result<()> {
         let traces = self.sandbox.traces();
         let found: Vec<&str> =
             traces.names("process").into_iter().filter(|process| process.contains("muster shepherd --scope")).collect();
         ensure!(found.len() == 1, "expected one supervisor: {found:?}");
-        Ok(found[0].to_owned())
+        Ok(())
     }
 
     /// Runs a command on nodes with today's program; returns what it printed, by node.
