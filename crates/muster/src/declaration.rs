@@ -132,12 +132,10 @@ pub(crate) enum HostStep {
     None,
     /// It says which hosts of the cluster file the controller cannot log in to.
     NameNewHosts,
-    /// It gives the controller access to them.
+    /// It updates a controller of an earlier release, and gives the controller access to those hosts.
     IntroduceHosts,
-    /// It updates the controller first.
+    /// It updates the controller first, also from another build of this release.
     Upgrade,
-    /// It refuses an older controller, which knows nothing about this program's release.
-    PreviewUpgrade,
     /// It waits for the controller if the command reboots its host.
     AwaitRestart,
     /// It does all the work, as root on the controller's host.

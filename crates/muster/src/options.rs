@@ -19,7 +19,7 @@ pub(crate) struct ReadingArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) provider: Option<String>,
     /// The node definitions of an Occopus infrastructure; default: `nodes/node_definitions.yaml` in the same folder
-    #[arg(long = "node-definitions", alias = "nodes", value_name = "FILE")]
+    #[arg(long = "node-definitions", value_name = "FILE")]
     pub(crate) nodes: Option<PathBuf>,
     /// Apply this profile from the file's `profiles`; several are applied in the given order
     #[arg(long = "profile", value_name = "NAME", env = "MUSTER_PROFILE", value_delimiter = ',')]

@@ -300,13 +300,14 @@ mod commands {
         let sandbox = Sandbox::new(muster_testkit::program!());
         let text = "cluster: r\nvars: { word: hello }\ngroups:\n  db: {}\n  web:\n    count: 2\n    files:\n      /etc/app: \"{{ vars.word }} {{ getip('db') }}\\n\"\n";
         sandbox.write("cluster.yaml", text);
-        let waits = sandbox.muster(&["render", "--node", "web-1"]).exits(64);
+        let waits = sandbox.muster(&["file", "render", "--node", "web-1"]).exits(64);
         assert!(waits.stderr.contains("db-1") && waits.stderr.contains("--address"), "{waits}");
-        let rendered = sandbox.muster(&["render", "--node", "web-1", "--address", "db-1=10.9.8.7"]).success().stdout;
+        let rendered =
+            sandbox.muster(&["file", "render", "--node", "web-1", "--address", "db-1=10.9.8.7"]).success().stdout;
         assert!(rendered.starts_with("#cloud-config\n") && rendered.contains("hello 10.9.8.7"), "{rendered}");
-        let all = sandbox.muster(&["render", "--any-address", "203.0.113.7,10.0.0.7"]).success().stdout;
+        let all = sandbox.muster(&["file", "render", "--any-address", "203.0.113.7,10.0.0.7"]).success().stdout;
         assert!(all.contains("--- # web-2") && all.contains("hello 203.0.113.7"), "{all}");
-        sandbox.muster(&["render", "--node", "web-9"]).exits(64);
+        sandbox.muster(&["file", "render", "--node", "web-9"]).exits(64);
     }
 }
 

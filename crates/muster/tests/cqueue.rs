@@ -38,7 +38,7 @@ impl Setup {
     }
 
     fn start_service(&self, address: &str) -> (Running, String) {
-        let mut service = self.start(&["serve", &format!("--compat={address}"), "--listen=127.0.0.1:0"]);
+        let mut service = self.start(&["serve", &format!("--cqueue={address}"), "--listen=127.0.0.1:0"]);
         let line = service.wait_line(PATIENCE, |line| line.contains("http://")).unwrap();
         (service, line.trim().rsplit_once("http://").unwrap().1.to_owned())
     }

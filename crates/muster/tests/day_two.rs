@@ -291,14 +291,14 @@ mod sweeping {
         sandbox.muster(&["up", "kept.yaml"]).success();
         let old = std::fs::File::open(sandbox.state().join("clusters/lost")).unwrap();
         old.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
-        let found = sandbox.muster(&["sweep", "--dry-run", "--json"]).exits(2).json();
+        let found = sandbox.muster(&["state", "sweep", "--dry-run", "--json"]).exits(2).json();
         let strays = found["found"].as_array().unwrap();
         assert_eq!((strays.len(), &strays[0]["cluster"]), (1, &Value::from("lost")), "{found}");
         assert_eq!(strays[0]["machines"].as_array().unwrap().len(), 2, "{found}");
-        let refused = sandbox.muster(&["sweep"]).exits(64);
+        let refused = sandbox.muster(&["state", "sweep"]).exits(64);
         assert!(refused.stdout.contains("hub-1") && refused.stderr.contains("--yes"), "{refused}");
-        sandbox.muster(&["sweep", "--yes"]).success();
-        assert!(sandbox.muster(&["sweep", "--dry-run"]).success().stderr.contains("Nothing to remove"));
+        sandbox.muster(&["state", "sweep", "--yes"]).success();
+        assert!(sandbox.muster(&["state", "sweep", "--dry-run"]).success().stderr.contains("Nothing to remove"));
         sandbox.muster(&["exec", "kept:web-1", "--", "true"]).success();
         sandbox.muster(&["down", "kept", "--yes"]).success();
         Traces::assert_same(&before, &sandbox.traces());

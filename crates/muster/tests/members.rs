@@ -37,7 +37,7 @@ fn new_sandbox() -> Sandbox {
 
 /// The status of each member, as seen by one of them.
 fn statuses(sandbox: &Sandbox, via: &str) -> Vec<(String, String)> {
-    let members = sandbox.muster(&["members", "--via", via, "--json"]).success().json();
+    let members = sandbox.muster(&["gossip", "members", "--via", via, "--json"]).success().json();
     let text = |member: &Value, key: &str| member[key].as_str().unwrap().to_owned();
     members["members"].as_array().unwrap().iter().map(|m| (text(m, "name"), text(m, "status"))).collect()
 }
@@ -137,11 +137,11 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
     require_nodes();
     let sandbox = new_sandbox();
     // Right after `up`, all members are listed.
-    let shown = sandbox.muster(&["members", "colour=green"]).success().stdout;
+    let shown = sandbox.muster(&["gossip", "members", "colour=green"]).success().stdout;
     assert_eq!(shown.matches("group=web,recipe=hello").count(), 3, "{shown}");
     all_see_all(&sandbox);
     // An event reaches each of its target nodes once.
-    sandbox.muster(&["event", "deploy", "v7", "--nodes", "web-[1-2]"]).success();
+    sandbox.muster(&["gossip", "event", "deploy", "v7", "--nodes", "web-[1-2]"]).success();
     let deployed = |node: &str| sandbox.muster(&["exec", node, "--", "cat", "/srv/deployed"]);
     for node in ["web-1", "web-2"] {
         let reported = wait_for("the event", PATIENCE, || Some(deployed(node)).filter(|output| output.code == 0));
@@ -149,29 +149,30 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
     }
     // Queries end when all nodes have answered, which takes longer with a busy disk, because nodes store accepted orders.
     // Long answers are complete.
-    let answers = sandbox.muster(&["query", "who", "hi", "--timeout", "60s"]).success().stdout;
+    let answers = sandbox.muster(&["gossip", "query", "who", "hi", "--timeout", "60s"]).success().stdout;
     assert_eq!(answers, "head-1  head-1: hi\nweb-1   perl on web-1\nweb-2   perl on web-2\nweb-3   perl on web-3\n");
-    let long = sandbox.muster(&["query", "long", "--nodes", "web-3", "--timeout", "60s", "--json"]).success().json();
+    let long =
+        sandbox.muster(&["gossip", "query", "long", "--nodes", "web-3", "--timeout", "60s", "--json"]).success().json();
     assert!(long["answers"][0]["answer"]["text"].as_str().unwrap().ends_with("\n1999\n2000\n"), "{long}");
-    let nobody = sandbox.muster(&["query", "other", "--timeout", "60s"]).exits(1);
+    let nobody = sandbox.muster(&["gossip", "query", "other", "--timeout", "60s"]).exits(1);
     assert!(nobody.stderr.contains("query:other"), "{nobody}");
     deployed("web-3").exits(1);
-    sandbox.muster(&["reachability"]).success();
+    sandbox.muster(&["gossip", "reachability"]).success();
     // Tags from the cluster file can only be changed there.
-    sandbox.muster(&["tags", "web-1", "--set", "session=on"]).success();
-    let refused = sandbox.muster(&["tags", "web-1", "--set", "colour=red"]).exits(1);
+    sandbox.muster(&["gossip", "tags", "web-1", "--set", "session=on"]).success();
+    let refused = sandbox.muster(&["gossip", "tags", "web-1", "--set", "colour=red"]).exits(1);
     assert!(refused.stderr.contains("cluster file"), "{refused}");
-    let tagged = || sandbox.muster(&["members", "session=on"]).code == 0;
+    let tagged = || sandbox.muster(&["gossip", "members", "session=on"]).code == 0;
     wait_for("the tag", PATIENCE, || tagged().then_some(()));
     // Metrics, through the agent's own API and at the port in the cluster file.
-    let figures = sandbox.muster(&["info", "web-1", "--metrics"]).success().stdout;
+    let figures = sandbox.muster(&["gossip", "info", "web-1", "--metrics"]).success().stdout;
     assert!(figures.contains("members{status=\"alive\"} 4"), "{figures}");
     let get = "exec 3<>/dev/tcp/127.0.0.1/9400; printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3";
     let shown = sandbox.muster(&["exec", "web-1", "--", "bash", "-c", get]).success().stdout;
     assert!(shown.contains("detection_seconds"), "{shown}");
     // All nodes get a new key, and the old one is removed; new nodes get the new one.
-    sandbox.muster(&["keys", "rotate"]).success();
-    let keys = sandbox.muster(&["keys", "list", "--json"]).success().json();
+    sandbox.muster(&["gossip", "keys", "rotate"]).success();
+    let keys = sandbox.muster(&["gossip", "keys", "list", "--json"]).success().json();
     assert_eq!(
         (keys["keys"].as_array().unwrap().len(), &keys["keys"][0]["encrypting"]),
         (1, &Value::from(4)),

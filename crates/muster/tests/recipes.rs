@@ -139,7 +139,7 @@ fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
     let after = sandbox.muster(&["exec", "head-1", "--", "cat", "/etc/vault/taken"]).success().stdout;
     assert_eq!((before.lines().count(), after.lines().count()), (1, 2));
     assert_eq!(secret(&sandbox), key);
-    let render = sandbox.muster(&["render"]).success();
+    let render = sandbox.muster(&["file", "render"]).success();
     assert!(render.stdout.contains("<secret vault/key> quiet"), "{render}");
     let status = sandbox.muster(&["status", "--json"]).success();
     let events = sandbox.muster(&["logs"]).success();
@@ -155,8 +155,10 @@ fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
     assert_eq!(scaled.json()["nodes"].as_array().unwrap().len(), 4, "{scaled}");
     let seen = sandbox.muster(&["exec", "guest-3", "--", "cat", "/etc/vault/key"]).success().stdout;
     assert!(seen.contains(&key), "{seen}");
-    assert!(sandbox.muster(&["render", "--node", "guest-3"]).success().stdout.contains("<secret vault/key> quiet"));
-    assert!(sandbox.muster(&["render", "--show-secrets", "--node", "head-1"]).success().stdout.contains(&key));
+    assert!(
+        sandbox.muster(&["file", "render", "--node", "guest-3"]).success().stdout.contains("<secret vault/key> quiet")
+    );
+    assert!(sandbox.muster(&["file", "render", "--show-secrets", "--node", "head-1"]).success().stdout.contains(&key));
     sandbox.muster(&["down", "--yes"]).success();
     assert!(sandbox.documents().at("clusters").is_empty().unwrap(), "the secret is gone with the cluster");
 }
@@ -180,13 +182,13 @@ mod cluster_files {
         let text = fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap();
         assert!(text.contains("cluster: first\n") && text.contains("count: 2 #"), "{text}");
         assert!(sandbox.muster(&["validate"]).success().stdout.contains("describes 2 nodes"));
-        sandbox.muster(&["fmt", "--check"]).success();
+        sandbox.muster(&["file", "fmt", "--check"]).success();
         assert!(sandbox.muster(&["init"]).exits(64).stderr.contains("already exists"));
         for recipe in ["hello", "slurm", "gislab"] {
             let file = format!("{recipe}/cluster.yaml");
             sandbox.muster(&["init", "--recipe", recipe, "-o", &file]).success();
             sandbox.muster(&["validate", &file]).success();
-            sandbox.muster(&["fmt", "--check", &file]).success();
+            sandbox.muster(&["file", "fmt", "--check", &file]).success();
         }
         assert!(
             sandbox
@@ -221,11 +223,11 @@ mod cluster_files {
     fn files_are_formatted_or_left() {
         let sandbox = new_sandbox();
         let path = sandbox.write("cluster.yaml", "cluster:   a # name\ngroups:\n      web:\n            count:  2\n");
-        assert!(sandbox.muster(&["fmt", "--check"]).exits(1).stderr.contains("cluster.yaml"));
-        sandbox.muster(&["fmt"]).success();
+        assert!(sandbox.muster(&["file", "fmt", "--check"]).exits(1).stderr.contains("cluster.yaml"));
+        sandbox.muster(&["file", "fmt"]).success();
         assert_eq!(fs_err::read_to_string(&path).unwrap(), "cluster: a # name\ngroups:\n  web:\n    count: 2\n");
         sandbox.write("bad.yaml", "a: 1\na: 2\n");
-        assert!(sandbox.muster(&["fmt", "bad.yaml"]).exits(65).stderr.contains("M0103"));
+        assert!(sandbox.muster(&["file", "fmt", "bad.yaml"]).exits(65).stderr.contains("M0103"));
     }
 
     const SECRETS: &str = "cluster: kept\nsecrets:\n  token: env:APP_TOKEN\n  key: file:key.txt\n  word: command:tr a-z A-Z < key.txt\n\
@@ -246,7 +248,9 @@ mod cluster_files {
         // Read-only commands need none of the secrets, and run nothing.
         sandbox.muster(&["validate"]).success();
         sandbox.muster(&["plan"]).success();
-        assert!(sandbox.muster(&["render"]).success().stdout.contains("<secret token>/<secret key>/<secret word>"));
+        assert!(
+            sandbox.muster(&["file", "render"]).success().stdout.contains("<secret token>/<secret key>/<secret word>")
+        );
         require_nodes();
         let reported = sandbox.muster(&["up"]).exits(65).stderr;
         for part in ["APP_TOKEN is not set", "the secret `key` cannot be read", "the secret `word` cannot be read"] {
@@ -295,7 +299,7 @@ mod cluster_files {
             files.filter(|path| path.extension().is_some_and(|ending| ending == "yaml")).collect::<Vec<_>>()
         };
         let (good, bad) = (yaml("examples"), yaml("crates/services/engine/tests/bad"));
-        let schema = new_sandbox().muster(&["schema"]).success().any_json();
+        let schema = new_sandbox().muster(&["file", "schema"]).success().any_json();
         let mut child =
             Command::new(interpreter).args(["-c", MODEL]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let asked = json!([schema, good.iter().chain(&bad).collect::<Vec<_>>()]).to_string();

@@ -134,7 +134,7 @@ export function RunCommand(props: { cluster: string; nodes: string }) {
       title="Run a command"
       verb="Run"
       repeats
-      words={["exec", "-n", "-c", props.cluster, nodes.trim(), "--", ...programWords(typed)]}
+      words={["exec", "--no-stdin", "-c", props.cluster, nodes.trim(), "--", ...programWords(typed)]}
       order={{ kind: "exec", cluster: props.cluster, nodes: nodes.trim(), command: programWords(typed) }}
     >
       <Field label="Command" help="Runs as root." placeholder="uptime" required value={typed} set={setTyped} />

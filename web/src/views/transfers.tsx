@@ -7,7 +7,7 @@ import { bytes, count, plural } from "../format";
 import { Opens, OperationDialog } from "../parts/action";
 import { Badge, Bar, Card, Heading, Loaded, Table, Time, toneOf } from "../parts/basics";
 
-const WORDS = ["transfer", "ls"];
+const WORDS = ["data", "transfer", "ls"];
 const ROWS_MAX = 200;
 const FAILURES_SHOWN_MAX = 3;
 
@@ -78,7 +78,7 @@ function Row({ transfer }: { transfer: Printed["Transfer"] }) {
             <OperationDialog
               title={`Cancel transfer ${id}`}
               verb="Cancel transfer"
-              words={["transfer", "cancel", transfer.id]}
+              words={["data", "transfer", "cancel", transfer.id]}
               order={{ kind: "transfer-cancel", ids: [transfer.id] }}
             >
               <p>Stops it, and removes its unfinished uploads. Complete files stay.</p>

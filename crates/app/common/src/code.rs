@@ -11,7 +11,7 @@ use crate::exit::ExitStatus;
 
 macro_rules! codes {
     ($($variant:ident = $name:literal,)+) => {
-        /// What has gone wrong, for programs. A released name never changes.
+        /// What has gone wrong, for programs. A published name never changes.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum ErrorCode {
             $($variant,)+
@@ -58,6 +58,7 @@ codes! {
     DiskFull = "disk_full",
     StateUnavailable = "state_unavailable",
     StateTooNew = "state_too_new",
+    OtherRelease = "other_release",
     StateFailed = "state_failed",
     KeysUnusable = "keys_unusable",
     WrongClock = "wrong_clock",

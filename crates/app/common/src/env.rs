@@ -8,22 +8,11 @@ pub const UPLOAD_ROOT: &str = "MUSTER_FROM_ELSEWHERE";
 pub const DIRECT: &str = "MUSTER_DIRECT";
 /// Set by a program that reads the output of a command as a stream: a failure goes to stderr as the document `error`.
 pub const ERROR_DOCUMENT: &str = "MUSTER_ERROR_DOCUMENT";
-/// Set by a client that takes the file of `plan -o` from the output of the command.
-pub const RECEIVES_PLAN: &str = "MUSTER_RECEIVES_PLAN";
 /// The default of `--lock-timeout`.
 pub const LOCK_TIMEOUT: &str = "MUSTER_LOCK_TIMEOUT";
 /// Variables of the client that are passed on to a controller on another machine.
-pub const FORWARDED_VARIABLES: [&str; 9] = [
-    "TERM",
-    "NO_COLOR",
-    "LANG",
-    "MUSTER_CLUSTER",
-    "MUSTER_PROFILE",
-    "MUSTER_LOG",
-    ERROR_DOCUMENT,
-    RECEIVES_PLAN,
-    LOCK_TIMEOUT,
-];
+pub const FORWARDED_VARIABLES: [&str; 8] =
+    ["TERM", "NO_COLOR", "LANG", "MUSTER_CLUSTER", "MUSTER_PROFILE", "MUSTER_LOG", ERROR_DOCUMENT, LOCK_TIMEOUT];
 /// The configuration file of ssh, instead of `~/.ssh/config`.
 pub const SSH_CONFIG: &str = "MUSTER_SSH_CONFIG";
 /// The password for `sudo` in `doctor --hosts` and `recipe test --hosts`, and on the host of a controller.

@@ -234,7 +234,7 @@ async fn stay(
     let is_leaving = queues.is_none();
     let queues = queues.unwrap_or_else(|| vec![NO_QUEUE.parse().expect("a valid queue name")]);
     while !token.is_cancelled() {
-        // A worker that is between two connections is not listed.
+        // A worker that is between two connections is not listed, so the list is read again later.
         if is_leaving && !host.working().await.contains(&name) {
             token.run_until_cancelled(tokio::time::sleep(RETRY_LONGEST)).await;
             continue;

@@ -61,7 +61,7 @@ impl Program {
 
     /// The names in a node set.
     pub(crate) async fn nodes(&self, set: &str) -> Result<Vec<String>, Failure> {
-        let mut command = tokio::process::Command::from(self.command(&["--json", "nodes", "expand", set]));
+        let mut command = tokio::process::Command::from(self.command(&["--json", "node", "set", "expand", set]));
         let output = command.env_remove(ERROR_DOCUMENT).output().await?;
         match serde_json::from_slice(&output.stdout) {
             Ok(Expansion::Nodes { nodes }) => Ok(nodes),

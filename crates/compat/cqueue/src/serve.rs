@@ -22,6 +22,7 @@ pub struct CompatArgs {
     /// others need the token that is created at the first start and stored in `serve.token` in the state folder
     #[arg(
         long = "cqueue",
+        // The recipe `cqueue` writes this name and `--compat-anyone` into a unit.
         alias = "compat",
         num_args = 0..=1,
         require_equals = true,
@@ -34,7 +35,7 @@ pub struct CompatArgs {
     #[arg(long = "cqueue-anyone", alias = "compat-anyone", requires = "compat")]
     compat_anyone: bool,
     /// Answer `GET /task/ID` with status 302, like `CQueue`, instead of 200
-    #[arg(long = "cqueue-found", alias = "compat-found", requires = "compat")]
+    #[arg(long = "cqueue-found", requires = "compat")]
     compat_found: bool,
     /// Repeat a failed task of this interface up to this many times
     #[arg(long = "cqueue-retry", value_name = "TIMES", requires = "compat", value_parser = clap::value_parser!(u32).range(0..=20))]

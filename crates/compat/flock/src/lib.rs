@@ -103,7 +103,7 @@ impl<'a> Invocation<'a> {
         let names: Vec<String> = hosts.iter().flatten().map(|host| host.name.clone()).collect();
         if self.pattern.is_empty() || names.is_empty() {
             let message = hosts.err().unwrap_or_else(|| format!("no node matches `{}`", self.pattern));
-            return Err(Failure::usage(message, "`muster inventory` lists the groups and nodes"));
+            return Err(Failure::usage(message, "`muster node inventory` lists the groups and nodes"));
         }
         Ok(names.join(","))
     }

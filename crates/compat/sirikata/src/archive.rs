@@ -63,7 +63,8 @@ pub(crate) fn install(cluster: &Cluster<'_>, archive: &str) -> Result<ExitStatus
         let script =
             r#"install -d -o "$1" "$2" && chown "$1" "$3" && runuser -u "$1" -- tar -C "$2" -xf "$3" && rm "$3""#;
         if status == ExitStatus::DONE {
-            status = cluster.run(&["exec", "-n", name, "--", "/bin/sh", "-c", script, "sh", user, folder, COPY])?;
+            status =
+                cluster.run(&["exec", "--no-stdin", name, "--", "/bin/sh", "-c", script, "sh", user, folder, COPY])?;
         }
     }
     Ok(status)

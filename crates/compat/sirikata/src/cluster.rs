@@ -47,7 +47,7 @@ impl Cluster<'_> {
 
     /// The tags of each node, with `node`, `id` and `ip`; in the order of `adhoc create`.
     pub(crate) fn nodes(&self) -> Result<Vec<Value>, Failure> {
-        let members = self.document(&["members"], "members")?;
+        let members = self.document(&["gossip", "members"], "members")?;
         let describe = |member: &Value| {
             let ip = member["address"].as_str().map(|address| address.rsplit_once(':').map_or(address, |(ip, _)| ip));
             let mut node = json!({"node": member["name"], "id": member["name"], "ip": ip});

@@ -395,18 +395,17 @@ impl Plan {
         Self { hash: hex::encode(Sha256::digest(bound)), ..self }
     }
 
-    /// A plan that changes only nodes has the hash that it had in version 0.2, so that saved plans stay valid. The risk of an
-    /// action follows from its verb, its host from the file, and its effects from its steps.
-    pub fn hash_of_entries(&self) -> String {
+    /// The risk of an action follows from its verb, its host from the file, and its effects from its steps.
+    fn hash_of_entries(&self) -> String {
         const SERIALISABLE: &str = "names, strings and lists of them always serialise to JSON";
-        let as_released = |action: &Action| Action {
+        let essentials = |action: &Action| Action {
             risk: Risk::NONE,
             host: None,
             host_name: None,
             effects: Vec::new(),
             ..action.clone()
         };
-        let actions: Vec<Action> = self.actions.iter().map(as_released).collect();
+        let actions: Vec<Action> = self.actions.iter().map(essentials).collect();
         let nodes = (PLAN_VERSION, &self.cluster, &self.provider, &self.images, actions);
         let mut content = serde_json::to_vec(&nodes).expect(SERIALISABLE);
         if !self.changes.is_empty() || !self.clouds.is_empty() {

@@ -24,10 +24,10 @@ pub fn survives_the_loss_of_its_state(sandbox: &Sandbox) {
         end_supervisor(&sandbox.state().join(&disks));
         fs_err::remove_dir_all(sandbox.runtime()).expect("its socket can be removed");
     }
-    muster("backup saved");
+    muster("state backup saved");
     let lost = sandbox.state();
     sandbox.use_state_home("other");
-    muster("restore saved");
+    muster("state restore saved");
     if has_disks {
         fs_err::rename(lost.join(&disks), sandbox.state().join(&disks)).expect("the disks can be moved");
     }

@@ -78,6 +78,8 @@ impl Published {
 
     /// The name of the schema: the first words of the command line that form a command, which may end with a flag.
     fn name(&self, command: &str) -> Option<String> {
+        // Two schemas are not named like their commands.
+        let command = command.replace(" node addresses", " hosts").replace(" node set ", " nodes ");
         let words = command.split_whitespace().skip_while(|word| !word.ends_with("muster")).skip(1);
         let words: Vec<&str> = words.collect();
         let names = (0..words.len()).flat_map(|start| {

@@ -1,4 +1,4 @@
-//! Places commands under the commands that group them, as in `muster gossip keys`. Their own names keep working, hidden.
+//! Places commands under the commands that group them, as in `muster gossip keys`.
 
 use clap::{ArgMatches, Command};
 
@@ -40,6 +40,9 @@ pub(super) const GROUPS: [Group; 4] = [
     },
 ];
 
+/// Grouped commands that also work without their group: the manual shows them so, or they stand for another program.
+const ALSO_ALONE: [&str; 5] = ["flock", "import", "occopus", "provider", "serf"];
+
 /// A command below another one.
 struct Placed {
     parent: &'static str,
@@ -61,26 +64,35 @@ fn placed() -> Vec<Placed> {
     all
 }
 
-/// `command` begins with the subcommands of `LISTED`, in their order.
-pub(super) fn add(command: Command) -> Command {
-    let listed: Vec<&Command> = command.get_subcommands().collect();
-    let (mut below, mut hidden) = (Vec::new(), Vec::new());
+/// Whether the command at this index of `LISTED` can be the first word of a command line, under its own name.
+pub(super) fn stands_alone(index: usize) -> bool {
+    let listed = &LISTED[index];
+    !matches!(listed.section, Some(Section::Under(..)))
+        || ALSO_ALONE.iter().any(|name| listed.variant.eq_ignore_ascii_case(name))
+}
+
+/// Gives `root` the subcommands of `all`, which begin with those of `LISTED`, in their order.
+pub(super) fn add(root: Command, all: &Command) -> Command {
+    let listed: Vec<&Command> = all.get_subcommands().collect();
+    let mut below = Vec::new();
     for Placed { parent, position, name, index } in placed() {
         // After the commands that the parent has itself.
         below.push((parent, listed[index].clone().name(name).display_order(100 + usize::from(position))));
-        if matches!(LISTED[index].section, Some(Section::Under(..))) {
-            hidden.push(listed[index].get_name().to_owned());
-        }
     }
+
+    let alone = listed.iter().enumerate().filter(|(index, _)| *index >= LISTED.len() || stands_alone(*index));
+    let alone = alone.map(|(_, command)| {
+        let is_hidden = command.is_hide_set() || ALSO_ALONE.contains(&command.get_name());
+        (*command).clone().hide(is_hidden)
+    });
     let groups = GROUPS.iter().map(|group| {
         let examples = format!("Examples:\n  {}", group.examples);
         let command = Command::new(group.name).about(group.about).after_help(examples);
         command.subcommand_required(true).arg_required_else_help(true)
     });
-    command.subcommands(groups).mut_subcommands(|command| {
+    root.subcommands(alone).subcommands(groups).mut_subcommands(|command| {
         let own: Vec<_> = below.extract_if(.., |(parent, _)| *parent == command.get_name()).collect();
-        let is_hidden = command.is_hide_set() || hidden.iter().any(|name| name == command.get_name());
-        command.hide(is_hidden).subcommands(own.into_iter().map(|(_, command)| command))
+        command.subcommands(own.into_iter().map(|(_, command)| command))
     })
 }
 

@@ -8,12 +8,12 @@ use crate::cli::groups::GROUPS;
 use crate::commands::LISTED;
 use crate::declaration::Section;
 
-/// Adds help that lists the commands in sections.
-pub(super) fn in_sections(command: Command) -> Command {
+/// Adds help that lists the commands in sections. `all` begins with the subcommands of `LISTED`.
+pub(super) fn in_sections(command: Command, all: &Command) -> Command {
     let styles = command.get_styles().clone();
     let (header, literal) = (styles.get_header(), styles.get_literal());
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
-    let names = command.get_subcommands().map(Command::get_name);
+    let names = all.get_subcommands().map(Command::get_name);
     // Both are in the order of `commands!`.
     let mut shown: Vec<_> = names.zip(LISTED).filter_map(|(name, listed)| Some((listed.section?, name))).collect();
     shown.retain(|(section, _)| !matches!(section, Section::Under(..)));

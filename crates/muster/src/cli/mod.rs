@@ -21,7 +21,8 @@ use crate::commands;
 
 /// The whole command line, as help, manual and completion show it.
 pub(crate) fn definition() -> clap::Command {
-    help::in_sections(with_verb_aliases(groups::add(Cli::command())))
+    let all = Cli::command();
+    help::in_sections(with_verb_aliases(groups::add(Root::command(), &all)), &all)
 }
 
 /// `arguments` begin with the name of the program.
@@ -53,6 +54,8 @@ fn with_verb_aliases(command: clap::Command) -> clap::Command {
     name = "muster",
     version,
     max_term_width = 100,
+    subcommand_required = true,
+    arg_required_else_help = true,
     after_help = "Examples:\n  muster up examples/quickstart.yaml     create a cluster, or update it to match the file\n  \
                   muster status                          state of all nodes, and what they are waiting for\n  \
                   muster exec '*' -- uptime              run a command on every node\n  \
@@ -62,6 +65,12 @@ fn with_verb_aliases(command: clap::Command) -> clap::Command {
                   4 timed out, 5 locked, 64 usage, 65 bad file, 69 provider unreachable, 77 no permission,\n\
                   130 interrupted."
 )]
+struct Root {
+    #[command(flatten)]
+    global: Global,
+}
+
+#[derive(Debug, Parser)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

@@ -34,5 +34,5 @@ fn split_command(words: &[OsString]) -> Option<(usize, &[OsString])> {
     }
     let letters = name.replace('-', "");
     let index = LISTED.iter().position(|listed| listed.variant.eq_ignore_ascii_case(&letters))?;
-    commands::Command::has_subcommand(name).then_some((index, &words[1..]))
+    (commands::Command::has_subcommand(name) && groups::stands_alone(index)).then_some((index, &words[1..]))
 }

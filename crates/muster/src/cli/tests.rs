@@ -1,4 +1,4 @@
-//! Tests that released command lines keep their meaning, and that new spellings have the same.
+//! Tests the spellings of commands, and the help.
 
 use std::ffi::OsString;
 use std::sync::LazyLock;
@@ -6,9 +6,6 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::{definition, parse, parse_with_all_commands, single};
-
-/// Each command and option of 9ac127e, in lines that it accepts. `-a|--all` stands for both spellings.
-const RELEASED: &str = include_str!("released_commands.txt");
 
 /// Options such as `--since 1h` read the clock.
 static TIME: LazyLock<Regex> = LazyLock::new(|| Regex::new("[0-9-]{10}T[0-9:.]+Z").unwrap());
@@ -28,7 +25,7 @@ fn meaning(line: &str) -> String {
 
 #[test]
 fn usual_lines_need_the_definition_of_only_one_command() {
-    for line in ["status --json", "setup-links /a", "gossip keys ls", "node ls -c lab", "node-init /a"] {
+    for line in ["status --json", "compat setup-links /a", "gossip keys ls", "node ls -c lab", "node-init /a"] {
         assert_eq!(format!("{:?}", single::parse(&arguments(line)).expect(line)), meaning(line));
     }
     for line in ["Status", "sta-tus", "status --help", "status --wrong", "node --json ls", "data --json transfer ls"] {
@@ -37,53 +34,35 @@ fn usual_lines_need_the_definition_of_only_one_command() {
 }
 
 #[test]
-fn every_released_command_and_option_is_accepted() {
-    for line in RELEASED.lines() {
-        let spelled = |short: bool| {
-            let choose = |word| str::split_once(word, '|').map_or(word, |both| if short { both.0 } else { both.1 });
-            line.split(' ').map(choose).collect::<Vec<_>>().join(" ")
-        };
-        let long = meaning(&spelled(false));
-        if line.contains('|') {
-            assert_eq!(meaning(&spelled(true)), long, "{line}");
-        }
-    }
-    assert!(RELEASED.lines().count() > 400);
-}
-
-#[test]
-fn new_spellings_mean_the_same_as_released_ones() {
-    for (new, released) in [
-        ("gossip keys ls", "keys list"),
-        ("-c lab gossip --json event deploy --nodes @web -y", "event deploy -n @web -c lab --json -y"),
-        ("state restore a.muster-backup lab", "restore a.muster-backup lab"),
-        ("state sweep --dry-run", "sweep --dry-run"),
-        ("file import occopus . --node-definitions a.yaml", "import occopus . --nodes a.yaml"),
-        ("file fmt --check", "fmt --check"),
+fn two_spellings_mean_the_same() {
+    for (one, other) in [
+        ("gossip keys ls", "gossip keys list"),
+        ("-c lab gossip --json event deploy --nodes @web -y", "gossip event deploy --nodes @web -c lab --json -y"),
+        ("file import occopus .", "import occopus ."),
         ("compat serf members -format json --help", "serf members -format json --help"),
         ("compat occopus -h", "occopus -h"),
         ("node ls lab", "status lab"),
-        ("node addresses --write", "hosts --write"),
-        ("node set fold a1 a2", "nodes fold a1 a2"),
-        ("node inventory --format ssh", "inventory --format ssh"),
-        ("data transfer list", "transfer ls"),
         ("image remove a", "image rm a"),
-        ("exec --parallel 3 --no-stdin a -- b", "exec --fanout 3 -n a -- b"),
-        ("copy --parallel 3 --dry-run a b", "copy --fanout 3 -n a b"),
-        ("task submit --cwd /a b", "task submit --dir /a b"),
-        ("chaos --timeout 1m", "chaos --patience 1m"),
-        ("serve --cqueue --cqueue-anyone --cqueue-found", "serve --compat --compat-anyone --compat-found"),
+        ("serve --cqueue --cqueue-anyone", "serve --compat --compat-anyone"),
     ] {
-        assert_eq!(meaning(new), meaning(released));
+        assert_eq!(meaning(one), meaning(other));
+    }
+}
+
+#[test]
+fn a_grouped_command_needs_its_group() {
+    for line in ["members", "backup saved", "--json sweep", "setup-links /a"] {
+        let error = parse(arguments(line)).unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::InvalidSubcommand, "{line}");
     }
 }
 
 #[test]
 fn the_cluster_file_is_named_only_once() {
-    for command in ["up", "plan", "validate", "chaos", "render"] {
+    for command in ["up", "plan", "validate", "chaos", "file render"] {
         assert!(meaning(&format!("{command} -f lab.yaml")).contains("lab.yaml"));
-        assert!(parse(["muster", command, "-f", "a.yaml", "b.yaml"]).is_err());
-        assert!(parse(["muster", command, "-f", "a.yaml", "--saved"]).is_err());
+        assert!(parse(arguments(&format!("{command} -f a.yaml b.yaml"))).is_err());
+        assert!(parse(arguments(&format!("{command} -f a.yaml --saved"))).is_err());
     }
 }
 

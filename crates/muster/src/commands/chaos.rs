@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     duration: Duration,
     /// How long the copy may take to recover after the last fault
-    #[arg(long = "timeout", alias = "patience", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     patience: Duration,
     /// Only show the planned faults
     #[arg(long)]

@@ -55,13 +55,13 @@ pub(crate) struct Args {
     #[arg(required = true, last = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,
     /// Do not pass standard input to the command
-    #[arg(long, short_alias = 'n')]
+    #[arg(long)]
     no_stdin: bool,
     /// Stop the command after this time
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Maximum number of nodes to run on in parallel
-    #[arg(long = "parallel", alias = "fanout", value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(long = "parallel", value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     fanout: u16,
     /// Run the command as this user of the node
     #[arg(short, long)]

@@ -52,7 +52,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 /// From the controller, if there is one.
 pub(super) async fn read(nodes: &str, context: &CommandContext) -> Result<Inventory, Failure> {
-    let text = nested::program(context)?.output(&["inventory", "--source", "--", nodes]).await?;
+    let text = nested::program(context)?.output(&["node", "inventory", "--source", "--", nodes]).await?;
     Ok(serde_json::from_str(&text).map_err(anyhow::Error::from)?)
 }
 

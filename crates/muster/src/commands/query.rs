@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// The payload, up to about 400 bytes; `-` reads standard input
     payload: Option<String>,
     /// The target nodes: web-1, web-[1-3], @group, TAG=VALUE
-    #[arg(long, short_alias = 'n', value_name = "NODES", default_value = "*")]
+    #[arg(long, value_name = "NODES", default_value = "*")]
     pub(crate) nodes: String,
     /// How long to wait for nodes that do not answer
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]

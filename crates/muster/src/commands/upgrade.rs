@@ -48,7 +48,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     ]],
     execution: |args| {
         let (route, host_step) = if args.dry_run {
-            (Route::Look(Permission::Operate), HostStep::PreviewUpgrade)
+            (Route::Look(Permission::Operate), HostStep::None)
         } else {
             (Route::Change(Permission::Operate), HostStep::Upgrade)
         };

@@ -10,7 +10,6 @@ mod tunnel;
 use std::process::ExitCode;
 
 use muster_agent::relay::{self, Desktop, RelayError};
-use muster_app::error::Failure;
 use muster_console::output::{Format, Printer};
 
 const FAILED: u8 = 70;
@@ -85,9 +84,6 @@ pub(crate) enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Refuses copies of released versions, whose protocol could lose data
-    #[command(hide = true)]
-    CopyReceiver,
     /// Builds one image
     #[command(hide = true)]
     ImageWorker {
@@ -143,12 +139,6 @@ impl Command {
                         Printer::new(Format::Text).line(&format!(":{display}"));
                     }
                 }))
-            }
-            Self::CopyReceiver => {
-                let message = "this node has a newer version of Muster than the machine that copies to it";
-                let failure = Failure::usage(message, "update Muster on that machine");
-                Printer::new(Format::Text).failure(&failure);
-                failure.status().into()
             }
             Self::ImageWorker { .. } => run_image_worker().into(),
             Self::ProviderHelper { provider, helper, arguments } => {

@@ -42,7 +42,7 @@ fn carry_out(command: &Command, output: &dyn Fn(Message)) -> Result<bool, Fault>
         Command::Order => {
             // The parser's own message may quote a password.
             let order = serde_json::from_reader(std::io::stdin().lock());
-            node.carry_out(&order.map_err(|_| Fault::new("the node cannot read the order", "run `muster upgrade`"))?);
+            node.carry_out(&order.map_err(|_| Fault::new("the node cannot read the order", "run `muster up`"))?);
             Ok(node.has_failed())
         }
         Command::Scheduled { now } => {

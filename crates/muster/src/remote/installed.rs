@@ -62,15 +62,10 @@ pub(super) async fn prepare(
 
     let introducer = Introducer { receiver: Receiver::Running(client), former_key: None, context };
     let step = async {
-        match (execution.host_step, access) {
-            (HostStep::NameNewHosts, _) => introducer.name_unknown(&upload.hosts).await,
-            (HostStep::IntroduceHosts, _) => introducer.introduce(&upload.hosts).await,
-            (HostStep::Upgrade, RemoteAccess::Ssh(access)) => maintenance::upgrade(access, context).await,
-            (HostStep::Upgrade, _) => {
-                let hint = "run `muster context add NAME --server ssh://THIS_HOST` here, and repeat the command";
-                maintenance::require_current(client, hint).await
-            }
-            (HostStep::Backup | HostStep::AwaitRestart | HostStep::PreviewUpgrade | HostStep::None, _) => Ok(()),
+        match execution.host_step {
+            HostStep::NameNewHosts => introducer.name_unknown(&upload.hosts).await,
+            HostStep::IntroduceHosts => introducer.introduce(&upload.hosts).await,
+            HostStep::Backup | HostStep::AwaitRestart | HostStep::Upgrade | HostStep::None => Ok(()),
         }
     };
     let (keys, ()) = tokio::try_join!(Box::pin(keys), Box::pin(step))?;

@@ -11,7 +11,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use muster_api::{CommandRequest, WindowSize};
-use muster_app::env::{FORWARDED_VARIABLES, RECEIVES_PLAN};
+use muster_app::env::FORWARDED_VARIABLES;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
@@ -19,7 +19,7 @@ use muster_cluster::controller_dir::ControllerDir;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::terminal_size;
 use muster_remote::contexts::{Contexts, RemoteAccess};
-use muster_remote::hosting::maintenance;
+use muster_remote::hosting::upgrade::{self, Placement, Release};
 use muster_remote::upload::{self, Upload};
 use muster_stdx::percent_encode;
 use muster_transport::{ControllerClient, TransportError};
@@ -93,10 +93,11 @@ impl Executor {
 
 /// Runs the command through the controller. `None`: that controller manages another state folder.
 pub(crate) async fn run(
-    RemoteController { client, path, process, installation }: &RemoteController,
+    controller: &RemoteController,
     execution: &Execution,
     context: &CommandContext,
 ) -> Result<Option<ExitStatus>, Failure> {
+    let RemoteController { client, path, process, installation } = controller;
     let words = std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect::<Result<Vec<_>, _>>();
     let words = words.map_err(|word| {
         let message = format!("`{}` is not UTF-8, which the controller requires", word.to_string_lossy());
@@ -114,14 +115,12 @@ pub(crate) async fn run(
         Some(_) => Upload::default(),
         None => upload::collect(&words, &execution.reading, execution.secrets, context)?,
     };
-    if execution.host_step == HostStep::PreviewUpgrade {
-        let hint = "upgrade the controller first, or read docs/reference/upgrade-notes.md";
-        Box::pin(maintenance::require_current(client, hint)).await?;
+    if let Err(failure) = Box::pin(controller.require_this_release(execution.host_step, context)).await {
+        let has_other_state = process.is_some() && !ControllerDir::of(&context.paths).is_locked()?;
+        return if has_other_state { Ok(None) } else { Err(failure) };
     }
     if let Some(access) = installation {
         Box::pin(installed::prepare(access, client, execution, &mut upload, context)).await?;
-    } else if execution.host_step == HostStep::Upgrade {
-        Box::pin(check_version(client, *process, context)).await?;
     }
     let witness = installation.as_ref().and_then(|access| installed::Witness::announce(access, execution, &mut upload));
     let request = CommandRequest {
@@ -130,7 +129,6 @@ pub(crate) async fn run(
         env: std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| process.is_some() || FORWARDED_VARIABLES.contains(&name.as_str()))
-            .chain(execution.saved_plan.as_ref().map(|_| (RECEIVES_PLAN.to_owned(), "1".to_owned())))
             .collect::<BTreeMap<_, _>>(),
         folder: std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/")),
         window: pipes.contains(&false).then_some(window),
@@ -153,21 +151,25 @@ pub(crate) async fn run(
     }
 }
 
-/// A controller on another machine may be older on purpose, and can still bring the agents to its own version.
-async fn check_version(
-    client: &ControllerClient,
-    process: Option<i32>,
-    context: &CommandContext,
-) -> Result<(), Failure> {
-    if let Some(process) = process {
-        let hint = format!("restart `muster serve` (process {process}) with this program, and repeat the command");
-        return maintenance::require_current(client, &hint).await;
+impl RemoteController {
+    /// Updates an installed controller first, if the command does that.
+    async fn require_this_release(&self, step: HostStep, context: &CommandContext) -> Result<(), Failure> {
+        let ask = async || Release::of(&self.client).await.map_err(|error| unreachable(error, self.process));
+        let mut release = ask().await?;
+        let placement = match (self.installation.as_deref(), self.process) {
+            (Some(RemoteAccess::Ssh(access)), _) => {
+                if step == HostStep::Upgrade || (step == HostStep::IntroduceHosts && release.is_older()) {
+                    Box::pin(upgrade::upgrade(access, &release, context)).await?;
+                    release = ask().await?;
+                }
+                Placement::InstalledBySsh
+            }
+            (Some(_), _) => Placement::InstalledHere,
+            (None, Some(process)) => Placement::Local(process),
+            (None, None) => Placement::Elsewhere,
+        };
+        release.require_same(placement)
     }
-    if maintenance::require_current(client, "").await.is_err_and(|failure| failure.status() == ExitStatus::USAGE) {
-        context.reporter.warning("the controller is older than this program, and gives the agents its own version");
-        context.reporter.hint("install this program on its machine, restart it, and repeat the command");
-    }
-    Ok(())
 }
 
 /// Turns `-fFILE` into two arguments, since files are uploaded if an argument names them.

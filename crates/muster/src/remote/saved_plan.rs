@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use muster_app::env::RECEIVES_PLAN;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::run::plan_file::{self, PlanFile};
@@ -13,11 +12,6 @@ const RECORD_SEPARATOR: u8 = 0x1e;
 
 /// Runs on the controller.
 pub(crate) fn send(plan: &PlanFile, printer: &Printer) -> Result<(), Failure> {
-    if std::env::var_os(RECEIVES_PLAN).is_none() {
-        let hint = "use Muster 0.4 or later on the command line, or print the plan with `--json`";
-        return Err(Failure::usage("this client cannot receive a saved plan from a controller", hint));
-    }
-
     let mut line = vec![RECORD_SEPARATOR];
     serde_json::to_writer(&mut line, plan).map_err(anyhow::Error::from)?;
     line.push(b'\n');

@@ -46,7 +46,7 @@ fn every_node_gets_the_whole_input(sandbox: &Sandbox) {
     let script = "test $(hostname) = web-2 && exit 7; md5sum";
     let sum = text(&with_input(sandbox, &["exec", "web-1", "--", "md5sum"], &input).stdout);
     for fanout in ["64", "1"] {
-        let output = with_input(sandbox, &["exec", "--fanout", fanout, "*", "--", "sh", "-c", script], &input);
+        let output = with_input(sandbox, &["exec", "--parallel", fanout, "*", "--", "sh", "-c", script], &input);
         let mut lines: Vec<String> = text(&output.stdout).lines().map(str::to_owned).collect();
         lines.sort();
         assert_eq!(lines, [format!("web-1  {}", sum.trim_end()), format!("web-3  {}", sum.trim_end())]);
@@ -55,7 +55,7 @@ fn every_node_gets_the_whole_input(sandbox: &Sandbox) {
     let output = with_input(sandbox, &["exec", "--json", "web-[1-2]", "--", "cat"], b"one\n");
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&document["nodes"][0]["stdout"], &document["nodes"][1]["stdout"]), (&"one\n".into(), &"one\n".into()));
-    let output = with_input(sandbox, &["exec", "-n", "*", "--", "wc", "-c"], b"one\n");
+    let output = with_input(sandbox, &["exec", "--no-stdin", "*", "--", "wc", "-c"], b"one\n");
     assert_eq!(text(&output.stdout).matches("  0\n").count(), 3);
 }
 
@@ -127,18 +127,19 @@ fn a_process_that_stays_may_go_on_printing(sandbox: &Sandbox) {
 fn tags_hold_any_text_and_rows_stay_rows(sandbox: &Sandbox) {
     let values = ["role=db,main", "place=Zürich", "note=one\nweb-9  alive\u{1b}[2J\u{202e}"];
     for value in values {
-        sandbox.muster(&["tags", "web-1", "--set", value]).success();
+        sandbox.muster(&["gossip", "tags", "web-1", "--set", value]).success();
     }
-    let tags = sandbox.muster(&["tags", "web-1"]).success().stdout;
+    let tags = sandbox.muster(&["gossip", "tags", "web-1"]).success().stdout;
     assert!(tags.contains(r#"note="one\nweb-9  alive\x1b[2J\u{202e}" place=Zürich role="db,main""#), "{tags}");
     assert_eq!(tags.lines().count(), 2, "{tags}");
     for asked in [r#"role="db,main""#, "role=db,main", "place=Z?rich", r#"note="one\nweb-9  alive\x1b[2J\u{202e}""#] {
         // Tags are spread by the gossip.
-        let found =
-            wait_for("the tag", PATIENCE, || Some(sandbox.muster(&["members", asked])).filter(|found| found.code == 0));
+        let found = wait_for("the tag", PATIENCE, || {
+            Some(sandbox.muster(&["gossip", "members", asked])).filter(|found| found.code == 0)
+        });
         assert_eq!(found.stdout.lines().count(), 2, "{asked}: {}", found.stdout);
     }
-    assert_eq!(sandbox.muster(&["members"]).success().stdout.lines().count(), 4);
+    assert_eq!(sandbox.muster(&["gossip", "members"]).success().stdout.lines().count(), 4);
 }
 
 fn nodes_that_go_are_told_as_such(sandbox: &Sandbox) {
@@ -153,8 +154,8 @@ fn nodes_that_go_are_told_as_such(sandbox: &Sandbox) {
         reported.contains("web-1 is stopped: `muster node start web-1`") && reported.contains("2 of 3 succeeded"),
         "{reported}"
     );
-    for command in [["logs", "web-1"], ["info", "web-1"]] {
-        let reported = sandbox.muster(&command).exits(69).stderr;
+    for command in [&["logs", "web-1"][..], &["gossip", "info", "web-1"]] {
+        let reported = sandbox.muster(command).exits(69).stderr;
         assert!(reported.contains("web-1 is stopped") && reported.contains("muster node start web-1"), "{reported}");
     }
 }

@@ -18,7 +18,7 @@ const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/referen
 /// Commands that return immediately, in an order in which all of them succeed.
 const COMMANDS: [(&str, &str); 67] = [
     ("audit", "audit"),
-    ("backup", "backup kept.muster-backup"),
+    ("backup", "state backup kept.muster-backup"),
     ("state-info", "state info"),
     ("ca-create", "ca create lab"),
     ("ca-issue", "ca issue lab --host www.lab.example --out www"),
@@ -34,43 +34,43 @@ const COMMANDS: [(&str, &str); 67] = [
     ("down-dry-run", "down --dry-run"),
     ("drift", "drift"),
     ("upgrade-dry-run", "upgrade --dry-run"),
-    ("event", "event deploy"),
+    ("event", "gossip event deploy"),
     ("exec", "exec web-1 -- true"),
     ("explain", "explain web-1"),
     ("explain", "explain"),
     ("extend", "extend 1h"),
-    ("fmt", "fmt --check"),
+    ("fmt", "file fmt --check"),
     ("history", "history --diff"),
     ("plan", "rollback --dry-run 1"),
-    ("hosts", "hosts"),
+    ("hosts", "node addresses"),
     ("image-ls", "image ls"),
     ("image-prune", "image prune --yes"),
-    ("info", "info"),
+    ("info", "gossip info"),
     ("init", "init --name new --recipe none --count 1 -o new.yaml"),
-    ("keys-list", "keys list"),
-    ("keys-rotate", "keys rotate"),
+    ("keys-list", "gossip keys list"),
+    ("keys-rotate", "gossip keys rotate"),
     ("ls", "ls"),
-    ("members", "members"),
+    ("members", "gossip members"),
     ("node-accept-data", "node accept-data web-1 --yes"),
     ("node-away", "node away web-1"),
     ("node-back", "node back web-1"),
     ("node-kept-ls", "node kept ls web-1"),
     ("node-silence", "node silence web-1"),
     ("node-snapshot-ls", "node snapshot ls web-1"),
-    ("nodes-expand", "nodes expand web-[1-3]"),
+    ("nodes-expand", "node set expand web-[1-3]"),
     ("operator-add", "operator add laptop"),
     ("operator-ls", "operator ls"),
     ("plan", "plan"),
-    ("query", "query load"),
-    ("reachability", "reachability"),
+    ("query", "gossip query load"),
+    ("reachability", "gossip reachability"),
     ("recipe-ls", "recipe ls"),
     ("recipe-new", "recipe new mine"),
     ("recipe-show", "recipe show slurm/head"),
-    ("render", "render"),
-    ("setup-links", "setup-links ."),
+    ("render", "file render"),
+    ("setup-links", "compat setup-links ."),
     ("status", "status"),
-    ("sweep", "sweep --dry-run"),
-    ("tags", "tags"),
+    ("sweep", "state sweep --dry-run"),
+    ("tags", "gossip tags"),
     ("task-submit", "task submit -- echo text"),
     ("task-wait", "task wait last"),
     ("task-explain", "task explain last"),
@@ -83,7 +83,7 @@ const COMMANDS: [(&str, &str); 67] = [
     ("top", "top"),
     ("validate", "validate"),
     ("volume-ls", "volume ls"),
-    ("adopt", "adopt shown"),
+    ("adopt", "state adopt shown"),
 ];
 
 /// These need more than a cluster, and are covered by other tests.
@@ -132,7 +132,7 @@ fn whatever_is_printed_is_as_published() {
     let worker = sandbox.start(&["worker"]);
     sandbox.muster(&["up", "--json"]).success().json();
     // Nodes need some time to measure their round-trip times.
-    let rtt = || Some(sandbox.muster(&["rtt", "web-1", "--json"])).filter(|output| output.code == 0);
+    let rtt = || Some(sandbox.muster(&["gossip", "rtt", "web-1", "--json"])).filter(|output| output.code == 0);
     wait_for("a ping to be answered", PATIENCE, rtt).json();
     sandbox.muster(&["task", "schedule", "add", "yearly", "0 0 1 1 *", "--", "true"]).success();
     for (name, words) in COMMANDS {
@@ -144,9 +144,9 @@ fn whatever_is_printed_is_as_published() {
         let output = sandbox.muster(&[&["--jsonl"], words].concat()).success();
         assert!(!output.json_lines().is_empty(), "{output}");
     }
-    let mut monitor = sandbox.start(&["monitor", "--json"]);
+    let mut monitor = sandbox.start(&["gossip", "monitor", "--json"]);
     wait_for("somebody to watch", PATIENCE, || monitor.stderr().contains("Watching").then_some(()));
-    sandbox.muster(&["event", "deploy"]).success();
+    sandbox.muster(&["gossip", "event", "deploy"]).success();
     monitor.wait_line(PATIENCE, |_| true).unwrap();
     monitor.kill().json_lines();
     let mut forward = sandbox.start(&["forward", "web-1", "0:80", "--json"]);
@@ -159,7 +159,7 @@ fn whatever_is_printed_is_as_published() {
     sandbox.muster(&["down", "--yes", "--json"]).success().json();
     sandbox.muster(&["state", "backups", ".", "--json"]).success().json();
     sandbox.muster(&["state", "verify", "kept.muster-backup", "--json"]).success().json();
-    sandbox.muster(&["restore", "kept.muster-backup", "--json"]).success().json();
+    sandbox.muster(&["state", "restore", "kept.muster-backup", "--json"]).success().json();
     worker.kill();
     serving.end().success().json_lines();
 

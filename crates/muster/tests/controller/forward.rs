@@ -53,7 +53,7 @@ fn loopback_ports_are_reached_by_operators_only() {
     sign_in("operate");
     forwards(&other);
     assert!(sandbox.muster(&["audit"]).success().stdout.contains("forward web-1"));
-    assert_eq!(other.muster(&["inventory"]).success().any_json()["web"]["hosts"][0], "web-1");
+    assert_eq!(other.muster(&["node", "inventory"]).success().any_json()["web"]["hosts"][0], "web-1");
     sign_in("read");
     for line in [
         "forward web-1 0:7000",
@@ -61,7 +61,7 @@ fn loopback_ports_are_reached_by_operators_only() {
         "desktop web-1",
         "desktop web-1 --stdio",
         "logs web-1 --journal",
-        "inventory",
+        "node inventory",
     ] {
         other.muster(&line.split(' ').collect::<Vec<_>>()).exits(77);
     }

@@ -15,7 +15,7 @@ const TASK: &str = r#"{"type":"local","cmd":["true"]}"#;
 
 /// Starts the controller with the `CQueue` interface, and returns its address.
 fn with_queue(sandbox: &Sandbox, words: &[&str]) -> (Running, String) {
-    let running = sandbox.start(&[&["serve", "--listen", "127.0.0.1:0", "--compat=127.0.0.1:0"], words].concat());
+    let running = sandbox.start(&[&["serve", "--listen", "127.0.0.1:0", "--cqueue=127.0.0.1:0"], words].concat());
     let address = wait_for("the CQueue interface", PATIENCE, || {
         let said = running.stderr();
         let line = said.lines().find(|line| line.starts_with("The CQueue interface is available at "))?;
@@ -48,7 +48,7 @@ fn an_interface_without_tokens_is_for_its_own_account() {
     }
     running.signal(nix::sys::signal::Signal::SIGTERM);
     running.wait().success();
-    let (running, url) = with_queue(&sandbox, &["--compat-anyone"]);
+    let (running, url) = with_queue(&sandbox, &["--cqueue-anyone"]);
     assert_eq!(curl(&["-d", TASK, "-H", "Host: queue.example"], &url).0, "200");
     for site in ["evil.example", "queue.example"] {
         let (host, origin) = ("Host: queue.example", format!("Origin: http://{site}"));
@@ -94,7 +94,7 @@ async fn one_reader_leaves_room_for_others() {
     });
     // The command reads its input, which does not end.
     let request = CommandRequest {
-        words: ["nodes", "expand"].map(str::to_owned).to_vec(),
+        words: ["node", "set", "expand"].map(str::to_owned).to_vec(),
         env: BTreeMap::new(),
         folder: "/".into(),
         files: Vec::new(),
@@ -138,15 +138,15 @@ fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
     sandbox.muster(&["up"]).success();
 
     // Commands that cannot run remotely are refused; the others apply to the remote clusters.
-    assert!(other.muster(&["hosts"]).success().stdout.contains("web-1.guarded"));
-    for words in [&["backup", "copy"][..], &["hosts", "--write"]] {
+    assert!(other.muster(&["node", "addresses"]).success().stdout.contains("web-1.guarded"));
+    for words in [&["state", "backup", "copy"][..], &["node", "addresses", "--write"]] {
         let refused = other.muster(words).exits(64);
         assert!(refused.stderr.contains("`lab`") && refused.stderr.contains("--context local"), "{refused}");
     }
     assert!(!other.work().join("copy").exists());
 
     other.muster(&["exec", "web-1", "--", "sh", "-c", "API_TOKEN=swordfish; exit 3"]).exits(3);
-    other.muster(&["event", "reload", "swordfish"]).success();
+    other.muster(&["gossip", "event", "reload", "swordfish"]).success();
     other.muster(&["task", "submit", "--", "echo", "--password", "swordfish"]).success();
     sandbox.muster(&["operator", "set", "laptop", "--role", "read"]).success();
     let seen = other.muster(&["audit"]).success().stdout;

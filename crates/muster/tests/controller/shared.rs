@@ -189,7 +189,7 @@ impl Pair {
         assert_eq!(state["controllers"].as_array().unwrap().len(), 2, "{state}");
         let (worker, work) = (client.start(&["worker", "--cpus", "1"]), client.work());
         let script = "echo begun >> runs; until test -e finished; do sleep 0.1; done";
-        client.muster(&["task", "submit", "--dir", utf8(&work), "--", "sh", "-c", script]).success();
+        client.muster(&["task", "submit", "--cwd", utf8(&work), "--", "sh", "-c", script]).success();
         wait_for("the task", PATIENCE, || work.join("runs").exists().then_some(()));
         Self { worker, active, standby, client, machines }
     }

@@ -36,7 +36,7 @@ fn tasks_run_on_a_worker_and_their_results_are_kept() {
 
     // An array: items in arguments and environment, one that fails, and a rerun of only that one.
     let script = "test {{.}} = $MUSTER_ITEM && echo item {{.}} && { test {{.}} != 3 || test -e there; }";
-    let words = ["task", "submit", "--dir", utf8(&folder), "--array", "1-5", "--", "sh", "-c", script];
+    let words = ["task", "submit", "--cwd", utf8(&folder), "--array", "1-5", "--", "sh", "-c", script];
     sandbox.muster(&words).success();
     sandbox.muster(&["task", "wait", "3"]).exits(1);
     let shown = sandbox.muster(&["task", "ls", "--state", "failed", "--json"]).success().json();
@@ -209,7 +209,7 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     let script = "until test -e {}; do sleep 0.05; done; echo $MUSTER_ATTEMPT";
     let submit = |until: &str| {
         let script = script.replace("{}", until);
-        sandbox.muster(&["task", "submit", "--dir", utf8(&sandbox.work()), "--", "sh", "-c", &script]).success();
+        sandbox.muster(&["task", "submit", "--cwd", utf8(&sandbox.work()), "--", "sh", "-c", &script]).success();
     };
     submit("first");
     submit("second");
@@ -317,7 +317,7 @@ fn killed_controllers_and_workers_lose_nothing_and_run_nothing_twice_at_once() {
     let start_worker = || worker(&sandbox, &["--cpus", "4"]);
     let mut workers = [start_worker(), start_worker()];
     let range = format!("1-{items}");
-    let words = ["task", "submit", "--retry", "lost=1000", "--dir", utf8(&folder), "--array", &range, "--cpus", "0.5"];
+    let words = ["task", "submit", "--retry", "lost=1000", "--cwd", utf8(&folder), "--array", &range, "--cpus", "0.5"];
     sandbox.muster(&[&words[..], &["--", "sh", "-c", SCRIPT]].concat()).success();
 
     let mut random = rand::rng();

@@ -93,7 +93,7 @@ fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
                 repeated += 1;
             }
         }
-        lab.muster("transfer wait").success();
+        lab.muster("data transfer wait").success();
         check(&lab, &to, round, true);
         assert_eq!(to.open_uploads(), 0, "after round {round}");
         assert_eq!(lab.shell("find down -name '.*'; muster exec '*' -- find /srv/tree -name '.*'"), "");

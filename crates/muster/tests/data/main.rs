@@ -100,7 +100,7 @@ impl Lab {
     /// Waits until the newest transfer has stored a part.
     fn wait_for_a_part(&self) -> Value {
         wait_for("a part", PATIENCE, || {
-            let newest = self.json("transfer ls")["transfers"].as_array()?.last()?.clone();
+            let newest = self.json("data transfer ls")["transfers"].as_array()?.last()?.clone();
             (newest["counts"]["bytes"].as_u64() > Some(0) && newest["state"] == "running").then_some(newest)
         })
     }

@@ -106,7 +106,7 @@ fn files_go_from_a_url_to_nodes_and_back() {
     let downloads = |flags| lab.json(&format!("copy {flags} {url}/srv *:/srv/mirror"))["storage"]["files"].take();
     assert_eq!(["-n", "--delete", "--delete"].map(downloads), [0, 2, 0]);
     lab.shell("muster exec n-2 -- rm /srv/mirror/name");
-    assert_eq!(downloads("--fanout=1"), 1);
+    assert_eq!(downloads("--parallel=1"), 1);
 }
 
 #[test]

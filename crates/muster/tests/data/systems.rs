@@ -47,7 +47,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
     assert_says(&lab.muster(&format!("data rm {url}")).exits(64), "is not empty");
     lab.json(&format!("data rm -r --yes {url}"));
     lab.muster(&format!("data ls {url}")).exits(1);
-    assert_eq!(lab.json("transfer ls")["transfers"].as_array().unwrap().len(), 0);
+    assert_eq!(lab.json("data transfer ls")["transfers"].as_array().unwrap().len(), 0);
 }
 
 #[test]

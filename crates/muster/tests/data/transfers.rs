@@ -21,7 +21,7 @@ fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
         let id = lab.wait_for_a_part()["id"].as_str().unwrap().to_owned();
         assert_says(&lab.muster(&line).exits(1), "running already");
         copy.kill();
-        assert_eq!(lab.json("transfer ls")["transfers"][0]["state"], "interrupted");
+        assert_eq!(lab.json("data transfer ls")["transfers"][0]["state"], "interrupted");
         assert_eq!(server.open_uploads(), 1);
         lab.muster(&format!("data ls {}", server.s3_url(name))).exits(1);
         if is_resumed {
@@ -29,7 +29,7 @@ fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
             assert!(log.matches("method=PUT").count() < 3, "{log}");
             lab.json(&format!("data check large {}", server.s3_url(name)));
         } else {
-            lab.json(&format!("transfer cancel {id:.6}"));
+            lab.json(&format!("data transfer cancel {id:.6}"));
         }
         assert_eq!(server.open_uploads(), 0);
     }
@@ -46,15 +46,15 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
     let id = submit(&format!("{}/lab/kept", server.address));
     lab.kill_runner();
     server.kill();
-    let waiting = lab.start(&format!("transfer wait {id}"));
+    let waiting = lab.start(&format!("data transfer wait {id}"));
     muster_testkit::wait_for("the reason", PATIENCE, || waiting.stderr().contains("cannot connect").then_some(()));
     server.start();
     waiting.wait_within(PATIENCE).success();
     lab.json(&format!("data check large {}", server.s3_url("lab/kept")));
 
     let id = submit(&format!("{}/lab/cancelled", server.address));
-    assert_eq!(lab.json(&format!("transfer cancel {id}"))["transfers"][0]["state"], "cancelled");
-    lab.muster(&format!("transfer wait {id}")).exits(1);
+    assert_eq!(lab.json(&format!("data transfer cancel {id}"))["transfers"][0]["state"], "cancelled");
+    lab.muster(&format!("data transfer wait {id}")).exits(1);
     assert_eq!(server.open_uploads(), 0);
     lab.shell("! grep -rq secret/of $XDG_STATE_HOME");
     lab.muster(&format!("copy --background none {}", server.s3_url("lab/"))).exits(1);
@@ -69,15 +69,15 @@ fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once
     lab.signal_runner("STOP");
     server.abort_upload("large");
     lab.signal_runner("CONT");
-    lab.muster("transfer wait").success();
+    lab.muster("data transfer wait").success();
     lab.json(&format!("data check large {}", server.s3_url("lab/large")));
 
     lab.json(&format!("copy --background large {}", server.s3_url("none/")));
     muster_testkit::wait_for("the failure", PATIENCE, || {
-        lab.muster("transfer ls").stdout.contains("failed").then_some(())
+        lab.muster("data transfer ls").stdout.contains("failed").then_some(())
     });
-    assert_says(&lab.muster("transfer wait").exits(1), "there is no bucket");
-    lab.muster("transfer wait").success();
+    assert_says(&lab.muster("data transfer wait").exits(1), "there is no bucket");
+    lab.muster("data transfer wait").success();
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn sweep_removes_containers_whose_state_was_deleted() {
     sandbox.write("cluster.yaml", "cluster: lost\nprovider: docker\ngroups: { web: { image: ubuntu } }");
     sandbox.muster(&["up"]).success();
     fs_err::remove_dir_all(sandbox.state()).unwrap();
-    let swept = sandbox.muster(&["sweep", "--yes"]).success();
+    let swept = sandbox.muster(&["state", "sweep", "--yes"]).success();
     assert!(swept.stdout.contains("of web-1"), "{swept}");
     assert_eq!(bench.left("lost"), [""; 0]);
 }
@@ -163,9 +163,9 @@ fn the_scope_that_an_older_backup_lacks_is_read_from_the_containers() {
     sandbox.write("cluster.yaml", FILE);
     sandbox.muster(&["up"]).success();
     sandbox.documents().at("clusters/boxes/docker").clear().unwrap();
-    sandbox.muster(&["backup", "saved"]).success();
+    sandbox.muster(&["state", "backup", "saved"]).success();
     sandbox.use_state_home("other");
-    sandbox.muster(&["restore", "saved"]).success();
+    sandbox.muster(&["state", "restore", "saved"]).success();
     sandbox.muster(&["plan", "--detailed-exitcode"]).success();
     sandbox.muster(&["down", "--yes"]).success();
     assert_eq!(bench.left("boxes"), Vec::<String>::new());

@@ -122,13 +122,13 @@ enrol_late_node() {
     for node in ${REACHED//,/ }; do
         refused ' 0 received' ping_from two "$(address_of "$node")"
     done
-    expect 'site-2 .*(failed|left)' muster members
+    expect 'site-2 .*(failed|left)' muster gossip members
     expect 'access enrol site-2' muster status
     refused site-2 muster exec site-2 -- true
 
     muster access enrol site-2 --yes
     eventually '1 received' ping_from two $HUB
-    eventually 'site-2 .*alive' muster members
+    eventually 'site-2 .*alive' muster gossip members
     refused site-2 with_copy exec site-2 -- true
     refused 'Permission denied' log_in signed root@10.91.0.6
     muster up --yes

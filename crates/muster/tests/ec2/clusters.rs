@@ -92,7 +92,7 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
     user.cloud.machines().route_private();
     user.file("ec2: { spot: true, public_ip: false }\ngroups: { web: }");
     assert_says(&user.muster("up").success(), "no node gets a public `jump`");
-    assert_says(&user.muster("sweep --provider ec2 --yes").success(), "in use;\nNothing to remove.");
+    assert_says(&user.muster("state sweep --provider ec2 --yes").success(), "in use;\nNothing to remove.");
 
     // Another account has no such machines, which must not look like a finished removal.
     let own = std::mem::take(&mut *user.cloud.model());
@@ -107,15 +107,15 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
         user.cloud.model().resources.push(resource);
     }
     fs_err::remove_dir_all(user.sandbox.state()).unwrap();
-    let found = user.muster("sweep --provider ec2 --dry-run --json").exits(2).json();
+    let found = user.muster("state sweep --provider ec2 --dry-run --json").exits(2).json();
     assert_eq!(found["found"][0]["resources"].as_array().unwrap().len(), user.cloud.model().leftovers().len());
     let colleague = new_sandbox();
     user.cloud.configure(&colleague);
     assert_says(
-        &colleague.muster(&["sweep", "--provider", "ec2", "--yes"]).success(),
+        &colleague.muster(&["state", "sweep", "--provider", "ec2", "--yes"]).success(),
         "another machine\nNothing to remove.",
     );
-    let sweep = ["sweep", "--provider", "ec2", "--yes", "--scope", &tags["muster.scope"]];
+    let sweep = ["state", "sweep", "--provider", "ec2", "--yes", "--scope", &tags["muster.scope"]];
     user.cloud.model().forbidden.insert("ReleaseAddress");
     assert_says(&colleague.muster(&sweep).exits(1), "address eipalloc-1: UnauthorizedOperation");
     user.cloud.model().forbidden.clear();

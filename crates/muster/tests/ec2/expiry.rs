@@ -32,12 +32,12 @@ fn an_expiry_without_credentials_is_reported_and_does_not_block_down() {
 fn neither_the_previous_owner_nor_its_expiry_removes_a_restored_cluster_that_is_stopped() {
     let user = User::with_image();
     user.file("groups: { web: {} }");
-    for command in ["up", "backup saved", "up --expires 1h"] {
+    for command in ["up", "state backup saved", "up --expires 1h"] {
         user.muster(command).success();
     }
     let old_state = rusqlite::Connection::open(user.sandbox.state().join("muster.db")).unwrap();
     user.sandbox.use_state_home("other");
-    user.muster("restore saved").success();
+    user.muster("state restore saved").success();
     assert!(!user.instance("web-1").tags.contains_key("muster.expires"));
     for command in ["node replace web-1 --yes", "stop"] {
         user.muster(command).success();

@@ -60,7 +60,7 @@ impl<'a> Team<'a> {
     fn begin_task(&mut self, name: &str) -> String {
         let script = format!("echo >>{name}.runs; until [ -e {name}.go ]; do sleep 0.2; done; echo {name}");
         let number =
-            self.eventually(&format!("muster task submit --dir $PWD -- sh -c '{script}'")).stdout.trim().to_owned();
+            self.eventually(&format!("muster task submit --cwd $PWD -- sh -c '{script}'")).stdout.trim().to_owned();
         assert!(self.numbers.insert(number.clone()), "task {number} was given out twice");
         self.eventually(&format!("test -e {name}.runs"));
         number

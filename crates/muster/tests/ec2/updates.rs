@@ -153,7 +153,7 @@ fn prune_keeps_the_images_of_colleagues_and_sweep_names_its_region() {
     let colleague = new_sandbox();
     user.cloud.configure(&colleague);
     assert_says(&colleague.muster(&["image", "prune", "--provider", "ec2", "--yes"]).success(), "0 images removed");
-    assert_says(&user.muster("sweep --provider ec2 --dry-run").success(), "searched the region test-1;");
+    assert_says(&user.muster("state sweep --provider ec2 --dry-run").success(), "searched the region test-1;");
     assert_says(&user.muster("image prune --provider ec2"), "unused: (debian-12");
     user.muster("image prune --provider ec2 --yes").success();
     user.assert_nothing_left();

@@ -85,10 +85,10 @@ fn a_released_state_is_converted_and_its_backup_has_the_queue() {
     let certificate = exported();
     fs_err::write(sandbox.state().join("serve.token"), "the token of the clients").unwrap();
     let controller = serve(&sandbox);
-    says(&sandbox, "backup new", "tasks and schedules");
+    says(&sandbox, "state backup new", "tasks and schedules");
     stop(controller);
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "restore new", "Tasks and schedules restored");
+    says(&sandbox, "state restore new", "Tasks and schedules restored");
     let controller = serve(&sandbox);
     says(&sandbox, "task ls", "waiting");
     says(&sandbox, "task schedule ls", "30 2 * * *");
@@ -106,7 +106,9 @@ fn a_preview_converts_nothing_and_the_conversion_names_its_copy_of_both_database
         file.pragma_query_value(None, "user_version", |row| row.get::<_, u32>(0)).unwrap()
     };
     let released = ["muster.db", "tasks/tasks.db"].map(format);
-    says(&sandbox, "upgrade --dry-run", "Any other command converts it");
+    says(&sandbox, "upgrade --dry-run", "Any other command converts the state");
+    says(&sandbox, "upgrade --dry-run", "old: no agent answers");
+    assert_eq!(["muster.db", "tasks/tasks.db"].map(format), released);
     assert!(!sandbox.state().join("before-format-3").exists());
 
     says(&sandbox, "ls", "before-format-3");
@@ -118,7 +120,7 @@ fn a_preview_converts_nothing_and_the_conversion_names_its_copy_of_both_database
 fn a_backup_of_9ac127e_is_restored() {
     let sandbox = new_sandbox();
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "restore old.muster-backup", "old: 1 nodes restored");
+    says(&sandbox, "state restore old.muster-backup", "old: 1 nodes restored");
     assert_complete(&sandbox);
 }
 
@@ -139,7 +141,7 @@ fn a_backup_of_b4b516b_is_restored() {
             .unwrap();
     }
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "restore saved", "old: 4 nodes restored");
+    says(&sandbox, "state restore saved", "old: 4 nodes restored");
     says(&sandbox, "operator ls", "admin");
     assert_only_starts(&sandbox, "old.yaml", 4);
 }
@@ -148,7 +150,7 @@ fn a_backup_of_b4b516b_is_restored() {
 fn the_conversion_continues_after_it_has_stopped_at_any_file() {
     let sandbox = new_sandbox();
     let old = muster_store_sql::kept_files(&sandbox.work().join("old.muster-backup")).unwrap();
-    says(&sandbox, "operator ls", "anna");
+    says(&sandbox, "audit old", "cp /etc/key");
     let expected = contents(&sandbox);
     let copy = sandbox.state().join("before-format-3");
     let copies = old.iter().map(|file| copy.join(&file.path));

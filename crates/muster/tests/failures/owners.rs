@@ -38,12 +38,12 @@ fn a_lost_state_is_rebuilt_from_what_the_machines_carry() {
     let made = machines(&sandbox);
     lose_the_state(&sandbox);
     sandbox.muster(&["status", "mine"]).exits(1);
-    let adopted = sandbox.muster(&["adopt"]).success().stderr;
+    let adopted = sandbox.muster(&["state", "adopt"]).success().stderr;
     assert!(adopted.contains("recovered: web-[1-2]"), "{adopted}");
     assert_eq!(machines(&sandbox), made);
     assert_eq!(sandbox.muster(&["exec", "-c", "mine", "*", "--", "true"]).success().code, 0);
     lose_the_state(&sandbox);
-    sandbox.muster(&["adopt", "--file", "cluster.yaml"]).success();
+    sandbox.muster(&["state", "adopt", "--file", "cluster.yaml"]).success();
     sandbox.muster(&["plan", "--detailed-exitcode"]).success();
     assert_eq!(machines(&sandbox), made);
     // A cluster without a record can still be removed with its machines.
@@ -58,14 +58,14 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
     let sandbox = cluster();
     sandbox.muster(&["up"]).success();
     let made = machines(&sandbox);
-    sandbox.muster(&["backup", "safe.muster-backup"]).success();
+    sandbox.muster(&["state", "backup", "safe.muster-backup"]).success();
     let backup = sandbox.work().join("safe.muster-backup");
     assert_eq!(
         std::os::unix::fs::PermissionsExt::mode(&fs_err::metadata(&backup).unwrap().permissions()) & 0o777,
         0o600
     );
-    sandbox.muster(&["backup", "safe.muster-backup"]).exits(64);
-    let refused = sandbox.muster(&["restore", "safe.muster-backup"]).exits(64).stderr;
+    sandbox.muster(&["state", "backup", "safe.muster-backup"]).exits(64);
+    let refused = sandbox.muster(&["state", "restore", "safe.muster-backup"]).exits(64).stderr;
     assert!(refused.contains("mine already exists"), "{refused}");
     // Without the keys, neither keys nor nodes are created again; the backup restores only the keys.
     let keys = sandbox.documents().at("clusters/mine");
@@ -76,7 +76,7 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
         refused.contains("the keys of cluster mine are missing") && refused.contains("muster down mine"),
         "{refused}"
     );
-    sandbox.muster(&["restore", "safe.muster-backup"]).success();
+    sandbox.muster(&["state", "restore", "safe.muster-backup"]).success();
     sandbox.muster(&["up"]).success();
     assert_eq!(machines(&sandbox), made);
     // Changed after the backup, so that the nodes have accepted newer orders than it contains.
@@ -84,14 +84,14 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
     sandbox.muster(&["up"]).success();
     lose_the_state(&sandbox);
     keys.clear().unwrap();
-    for command in ["up", "adopt", "down"] {
-        let refused = sandbox.muster(&[command]).exits(1).stderr;
+    for command in [&["up"][..], &["state", "adopt"], &["down"]] {
+        let refused = sandbox.muster(command).exits(1).stderr;
         assert!(
             refused.contains("the keys of cluster mine are missing") && refused.contains("muster state sweep"),
             "{refused}"
         );
     }
-    let restored = sandbox.muster(&["restore", "safe.muster-backup"]).success().stderr;
+    let restored = sandbox.muster(&["state", "restore", "safe.muster-backup"]).success().stderr;
     assert!(restored.contains("mine: 2 nodes restored"), "{restored}");
     assert_eq!(machines(&sandbox), made);
     // The saved cluster file was restored, too, and is used if the original is missing.
@@ -104,7 +104,7 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
     assert_eq!(sandbox.muster(&["exec", "web-1", "--", "cat", "/etc/motd"]).success().stdout, "later");
     assert_eq!(machines(&sandbox), made);
     let nonsense = sandbox.write("nonsense", "no backup");
-    sandbox.muster(&["restore", nonsense.to_str().unwrap()]).exits(65);
+    sandbox.muster(&["state", "restore", nonsense.to_str().unwrap()]).exits(65);
     sandbox.muster(&["down", "--yes"]).success();
 }
 
@@ -115,13 +115,13 @@ fn nodes_whose_folder_was_removed_by_hand_are_found_and_ended() {
     let before = sandbox.traces();
     sandbox.muster(&["up"]).success();
     fs_err::remove_dir_all(sandbox.state()).unwrap();
-    let found = sandbox.muster(&["sweep", "--dry-run"]).exits(2).stdout;
+    let found = sandbox.muster(&["state", "sweep", "--dry-run"]).exits(2).stdout;
     assert!(found.contains("web-1") && found.contains("whose folder was deleted"), "{found}");
-    sandbox.muster(&["sweep", "--yes"]).success();
+    sandbox.muster(&["state", "sweep", "--yes"]).success();
     for kind in ["process", "namespace", "cgroup", "mount"] {
         assert_eq!(before.number(kind), sandbox.traces().number(kind), "{kind}");
     }
-    sandbox.muster(&["sweep", "--dry-run"]).success();
+    sandbox.muster(&["state", "sweep", "--dry-run"]).success();
 }
 
 #[test]

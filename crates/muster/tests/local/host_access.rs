@@ -237,7 +237,7 @@ fn nodes_reach_what_the_machine_reaches_and_nothing_of_it_is_left() {
     let before = world.traces();
     world.muster(&sandbox, &["up"]).success();
     // The machine can reach the nodes by these addresses, too.
-    let hosts = world.muster(&sandbox, &["hosts", "--json"]).success().json();
+    let hosts = world.muster(&sandbox, &["node", "addresses", "--json"]).success().json();
     let address = hosts["nodes"][0]["addresses"][0].as_str().unwrap();
     let ping = within(&world.machine, Command::new("ping").args(["-c1", "-W5", address])).output().unwrap();
     assert!(ping.status.success(), "{}", String::from_utf8_lossy(&ping.stdout));

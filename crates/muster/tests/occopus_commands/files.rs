@@ -128,7 +128,17 @@ fn commands_of_templates_run_only_when_something_is_created() {
     }
     assert!(
         sandbox
-            .muster(&["render", "--provider", "local", "--node", "n-1", "--any-address", "10.0.0.1,10.0.0.1", file])
+            .muster(&[
+                "file",
+                "render",
+                "--provider",
+                "local",
+                "--node",
+                "n-1",
+                "--any-address",
+                "10.0.0.1,10.0.0.1",
+                file
+            ])
             .success()
             .stdout
             .contains("<output of sh>")
@@ -182,7 +192,7 @@ fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_r
     let file = sandbox.write("infra.yaml", INFRA);
     let definitions = sandbox.write("other/definitions.yaml", DEFINITIONS);
     let (file, definitions) = (file.to_str().unwrap(), definitions.to_str().unwrap());
-    let args = ["up", "--json", "--provider", "local", "--nodes", definitions, file];
+    let args = ["up", "--json", "--provider", "local", "--node-definitions", definitions, file];
     let reported = sandbox.muster(&args).exits(3).json();
     assert_eq!(node(&reported, "box-1")["phase"], "ready", "{reported}");
     let reason = |of: &Value, name: &str| node(of, name)["reason"].as_str().unwrap().to_owned();
@@ -211,7 +221,7 @@ fn user_data_is_shown_as_occopus_would_give_it() {
     let file = set("ec2-ping");
     let file = file.to_str().unwrap();
     let render = |more: &[&str]| {
-        sandbox.muster(&[&["render", file, "--provider", "local", "--node", "ping-sender-1"], more].concat())
+        sandbox.muster(&[&["file", "render", file, "--provider", "local", "--node", "ping-sender-1"], more].concat())
     };
     let waits = render(&[]).exits(64).stderr;
     assert!(waits.contains("needs the address of ping-receiver-1"), "{waits}");
@@ -224,7 +234,7 @@ fn user_data_is_shown_as_occopus_would_give_it() {
     sandbox.muster(&["validate", file]).success();
     let refused = sandbox.muster(&["plan", set("cloudsigma-ping").to_str().unwrap()]).exits(65).stderr;
     assert!(refused.contains("M0307") && refused.contains("--provider"), "{refused}");
-    sandbox.muster(&["validate", file, "--provider", "local", "--nodes", "/nonexistent"]).exits(65);
+    sandbox.muster(&["validate", file, "--provider", "local", "--node-definitions", "/nonexistent"]).exits(65);
     let cluster = sandbox.write("cluster.yaml", "cluster: a\ngroups: { web: {} }\n");
-    sandbox.muster(&["validate", cluster.to_str().unwrap(), "--nodes", "/nonexistent"]).exits(64);
+    sandbox.muster(&["validate", cluster.to_str().unwrap(), "--node-definitions", "/nonexistent"]).exits(64);
 }

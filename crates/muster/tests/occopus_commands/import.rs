@@ -18,7 +18,7 @@ fn a_set_becomes_a_cluster_file_that_asks_for_the_same() {
     sandbox.muster(&["validate"]).success();
     // Both files produce the same documents.
     let documents = |file: &str, provider: &[&str]| {
-        let args = [&["render", "--json", "--any-address", "192.0.2.1,10.0.0.1", file], provider].concat();
+        let args = [&["file", "render", "--json", "--any-address", "192.0.2.1,10.0.0.1", file], provider].concat();
         let nodes = sandbox.muster(&args).success().json()["nodes"].clone();
         let nodes = nodes.as_array().expect("nodes").iter();
         nodes.map(|node| (node["name"].to_string(), node["document"].to_string())).collect::<Vec<_>>()
@@ -50,7 +50,7 @@ fn what_cannot_be_imported_is_reported_with_its_place_and_nothing_is_written() {
     // First without node definitions, then with a template that cannot be converted.
     let missing = sandbox.muster(&from).exits(65);
     assert!(missing.stderr.contains("--node-definitions FILE"), "{missing}");
-    let refused = sandbox.muster(&[&from[..], &["--nodes", "nodes.yaml"]].concat()).exits(65);
+    let refused = sandbox.muster(&[&from[..], &["--node-definitions", "nodes.yaml"]].concat()).exits(65);
     assert!(refused.stderr.contains("M0720") && refused.stderr.contains("`ibget`"), "{refused}");
     let none = sandbox.muster(&["import", "occopus", &set(""), "--provider", "local"]).exits(64);
     assert!(none.stderr.contains("no infrastructure description"), "{none}");

@@ -12,8 +12,8 @@ fn links_are_made_once_and_start_the_program_of_their_name() {
     let sandbox = new_sandbox();
     sandbox.write("nodes.yaml", DEFINITIONS);
     fs_err::create_dir(sandbox.work().join("bin")).unwrap();
-    let made = sandbox.muster(&["setup-links", "bin", "--json"]).success().json();
-    let again = sandbox.muster(&["setup-links", "bin", "--json"]).success().json();
+    let made = sandbox.muster(&["compat", "setup-links", "bin", "--json"]).success().json();
+    let again = sandbox.muster(&["compat", "setup-links", "bin", "--json"]).success().json();
     let links = made["links"].as_array().unwrap();
     assert!(links.iter().all(|link| link["state"] == "made") && !links.is_empty(), "{made}");
     assert!(again["links"].as_array().unwrap().iter().all(|link| link["state"] == "there"), "{again}");
@@ -28,15 +28,15 @@ fn links_are_made_once_and_start_the_program_of_their_name() {
 fn what_is_not_ours_stays_and_then_no_link_is_made() {
     let sandbox = new_sandbox();
     let other = sandbox.write("bin/occopus-import", "#!/bin/sh\n");
-    let refused = sandbox.muster(&["setup-links", "bin"]).exits(1);
+    let refused = sandbox.muster(&["compat", "setup-links", "bin"]).exits(1);
     assert!(refused.stderr.contains("bin/occopus-import"), "{refused}");
     assert_eq!(fs_err::read_to_string(&other).unwrap(), "#!/bin/sh\n");
     assert_eq!(fs_err::read_dir(sandbox.work().join("bin")).unwrap().count(), 1);
     // A link to muster at an old path is replaced.
     fs_err::remove_file(&other).unwrap();
     fs_err::os::unix::fs::symlink("/nowhere/muster", &other).unwrap();
-    sandbox.muster(&["setup-links", "bin", "occopus-import"]).success();
+    sandbox.muster(&["compat", "setup-links", "bin", "occopus-import"]).success();
     assert_eq!(fs_err::canonicalize(&other).unwrap(), sandbox.program());
-    sandbox.muster(&["setup-links", "bin", "occopus-nothing"]).exits(64);
-    sandbox.muster(&["setup-links", "nowhere"]).exits(1);
+    sandbox.muster(&["compat", "setup-links", "bin", "occopus-nothing"]).exits(64);
+    sandbox.muster(&["compat", "setup-links", "nowhere"]).exits(1);
 }

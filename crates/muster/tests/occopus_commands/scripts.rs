@@ -43,7 +43,7 @@ fn run(script: &str) {
     sandbox.write("nodes/cloud_init.yaml", CLOUD_INIT);
     sandbox.write("auth_data.yaml", "resource:\n  - { type: ec2, auth_data: { accesskey: a, secretkey: hush } }\n");
     fs_err::create_dir(sandbox.work().join("bin")).unwrap();
-    sandbox.muster(&["setup-links", "bin"]).success();
+    sandbox.muster(&["compat", "setup-links", "bin"]).success();
     // Imported definitions are kept, so something is imported before the comparison.
     let other = DEFINITIONS.replace("_node", "_of_others");
     let other = sandbox.write("nodes/others.yaml", &other);

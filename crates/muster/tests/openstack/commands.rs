@@ -110,10 +110,10 @@ fn files_of_occopus(site: &Site) {
 }
 
 fn sweep_without_state(site: &Site) {
-    site.muster("sweep --provider openstack --yes").success();
+    site.muster("state sweep --provider openstack --yes").success();
     assert_eq!(site.counts(), [1; 5], "the cluster is in use");
     fs_err::remove_dir_all(site.sandbox.state()).unwrap();
-    site.muster("sweep --provider openstack --yes").success();
+    site.muster("state sweep --provider openstack --yes").success();
     assert_eq!(site.counts(), [0; 5]);
 }
 

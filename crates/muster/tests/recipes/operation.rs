@@ -62,7 +62,7 @@ fn published_values_follow_the_machine_and_are_not_shown() {
     let token = shell(&sandbox, "head-1", "cat /etc/token");
     assert_eq!(shell(&sandbox, "m-2", "cat /etc/token; test -e /etc/hello"), token);
     assert!(up.stdout.contains("<secret>") && up.stdout.contains("2 members answer"), "{up}");
-    for said in [up, sandbox.muster(&["render"]).success(), sandbox.muster(&["logs"]).success()] {
+    for said in [up, sandbox.muster(&["file", "render"]).success(), sandbox.muster(&["logs"]).success()] {
         assert!(!said.stdout.contains(token.trim()), "{said}");
     }
     sandbox.muster(&["plan", "--detailed-exitcode"]).success();

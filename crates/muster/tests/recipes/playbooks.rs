@@ -91,8 +91,8 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
     assert_eq!(run("muster flock command root@core-01 echo one").success().stdout, "one\n");
     assert_says(&run("muster flock bootlog @@bare").success(), "bare-1 systemd");
 
-    sandbox.write("script", "#!/bin/sh\nexec muster inventory \"$@\"\n");
-    run("chmod +x script; muster inventory --format static >hosts.json").success();
+    sandbox.write("script", "#!/bin/sh\nexec muster node inventory \"$@\"\n");
+    run("chmod +x script; muster node inventory --format static >hosts.json").success();
     for source in ["script", "hosts.json"] {
         let read = run(&format!("ansible-inventory -i {source} --list")).success().any_json();
         assert_eq!(
@@ -100,7 +100,7 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
             (&json!(["core-1", "core-2"]), &json!(81))
         );
     }
-    let log_in = "ssh-keygen -qt ed25519 -N '' -f key; muster inventory --format ssh >config
+    let log_in = "ssh-keygen -qt ed25519 -N '' -f key; muster node inventory --format ssh >config
         muster exec bare-1 -- sh -c 'mkdir -p /root/.ssh; cat >/root/.ssh/authorized_keys; systemctl start ssh' <key.pub
         ssh -F config -i key -o UserKnownHostsFile=known -o StrictHostKeyChecking=accept-new root@bare-1 hostname";
     assert_says(&run(log_in).success(), "bare-1\n");

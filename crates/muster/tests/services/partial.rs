@@ -37,7 +37,7 @@ fn an_address_is_reserved_and_leaves_a_dead_link_and_a_full_disk_blocks_no_drain
         first,
     );
     lab.muster("up").success();
-    assert!(!lab.muster("hosts").success().stdout.contains("10.77.0.3"));
+    assert!(!lab.muster("node addresses").success().stdout.contains("10.77.0.3"));
     let link = "ip link add lan type veth peer name port; ip address add 192.168.9.${HOSTNAME#n-}/24 dev lan";
     lab.shell("*", &format!("{link}; ip link set lan up; ip link set port up")).success();
     lab.until("*", "ip link show lan | grep 'state UP'");

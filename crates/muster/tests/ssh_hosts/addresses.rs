@@ -22,7 +22,9 @@ fn lab() -> Lab {
 
 fn wait_members(lab: &Lab, address: &str) {
     let is_seen = |line: &&str| line.contains(address) && line.contains("alive");
-    wait_for(address, PATIENCE, || (lab.muster("members").stdout.lines().filter(is_seen).count() == 2).then_some(()));
+    wait_for(address, PATIENCE, || {
+        (lab.muster("gossip members").stdout.lines().filter(is_seen).count() == 2).then_some(())
+    });
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn a_first_file_has_the_roles_and_users_of_the_hosts() {
     lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob; useradd -u 4105 -e 2001-01-01 gone");
     lab.hosts.run("a2", "useradd -u 4101 ann; useradd -u 4103 bob; useradd -u 4104 -s /usr/sbin/nologin app");
     let written = |file: &str| {
-        lab.muster(&format!("fmt --check {file}")).success();
+        lab.muster(&format!("file fmt --check {file}")).success();
         fs_err::read_to_string(lab.sandbox.work().join(file)).unwrap()
     };
 

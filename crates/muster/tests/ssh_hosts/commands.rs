@@ -59,7 +59,7 @@ fn script(lab: &Lab, text: &str) -> muster_testkit::Output {
 #[test]
 fn every_host_reads_all_of_a_pipe() {
     let lab = Lab::on(SshHosts::new(2, 0));
-    let text = "head -c 300000 /dev/zero | muster exec --fanout 1 --hosts a1,a2 -- wc -c
+    let text = "head -c 300000 /dev/zero | muster exec --parallel 1 --hosts a1,a2 -- wc -c
                 echo one | muster exec --hosts csh@a1 -- cat
                 yes | muster exec --hosts a1 -- head -n 1
                 (ulimit -Sn 20; muster exec --hosts 'a[1-2],plain@a[1-2]' -- true)

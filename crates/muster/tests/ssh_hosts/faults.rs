@@ -66,6 +66,6 @@ fn changes_of_hosts_are_reported_as_what_they_are() {
     lab.bring_online("a2");
     lab.muster("up").success();
     wait_for("the new address in the gossip", PATIENCE, || {
-        lab.muster("members").stdout.contains("10.91.0.99").then_some(())
+        lab.muster("gossip members").stdout.contains("10.91.0.99").then_some(())
     });
 }

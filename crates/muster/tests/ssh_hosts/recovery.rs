@@ -47,11 +47,11 @@ fn hosts_that_a_backup_lacks_are_found_and_the_old_copy_cannot_remove_them() {
     // Backups of commit 9ac127e have no records of hosts.
     let records = lab.sandbox.documents().at("clusters/lab/ssh");
     records.clear().unwrap();
-    lab.muster("backup saved").success();
+    lab.muster("state backup saved").success();
     assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-1 are not known", "--give-up"]);
-    lab.muster("adopt lab").success();
+    lab.muster("state adopt lab").success();
     lab.sandbox.use_state_home("other");
-    lab.muster("restore saved").success();
+    lab.muster("state restore saved").success();
     lab.muster("plan --detailed-exitcode").success();
     lab.sandbox.use_state_home("state");
     lab.hosts.run("a1", "kill $(cat /run/muster-agent.pid)");
@@ -77,13 +77,16 @@ fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
     lab.sandbox.use_state_home("other");
     lab.describe("hosts: [a1, a2, a3], recipe: ledger");
     assert_says(&lab.muster("up"), &["muster state adopt"]);
-    assert_says(&lab.muster("adopt -f cluster.yaml").exits(64), &["take over a3 as web-1", "restart service clock"]);
+    assert_says(
+        &lab.muster("state adopt -f cluster.yaml").exits(64),
+        &["take over a3 as web-1", "restart service clock"],
+    );
     // The takeover of one host stops between two of its files.
     lab.replace_program("a2", "mv", r#"case "$*" in *claim*) exit 1 ;; esac; exec /bin/mv "$@""#);
-    lab.muster("adopt -f cluster.yaml --yes").exits(1);
+    lab.muster("state adopt -f cluster.yaml --yes").exits(1);
     assert_says(&lab.muster("up --yes").exits(1), &["is not finished"]);
     lab.hosts.run("a2", "rm /usr/local/bin/mv");
-    lab.muster("adopt -f cluster.yaml --yes").success();
+    lab.muster("state adopt -f cluster.yaml --yes").success();
     wait_for("the service", PATIENCE, || {
         (on_all("pgrep -fx 'sleep 987654'; true").concat().lines().count() == 1).then_some(())
     });
@@ -108,9 +111,9 @@ fn a_secret_that_cannot_be_recovered_is_replaced_only_on_request() {
     let lines = || lab.hosts.run("a1", "cat /etc/ledger.conf").lines().map(str::to_owned).collect::<Vec<_>>();
     let before = lines();
     lab.sandbox.documents().clear().unwrap();
-    assert_says(&lab.muster("adopt -f cluster.yaml --yes").exits(3), &["ledger/hidden"]);
+    assert_says(&lab.muster("state adopt -f cluster.yaml --yes").exits(3), &["ledger/hidden"]);
     assert_says(&lab.muster("up --yes").exits(1), &["ledger/hidden", "--new-secrets"]);
-    lab.muster("adopt -f cluster.yaml --new-secrets").success();
+    lab.muster("state adopt -f cluster.yaml --new-secrets").success();
     lab.muster("up").success();
     assert!(lines()[0] == before[0] && lines()[1] != before[1]);
     lab.muster("down --yes").success();
@@ -123,10 +126,10 @@ fn hosts_that_are_offline_are_forgotten_only_on_request() {
     lab.describe("hosts: [a1, a2, a3]");
     lab.muster("up").success();
     lab.take_offline("a3");
-    lab.muster("sweep --give-up a3").exits(64);
+    lab.muster("state sweep --give-up a3").exits(64);
     lab.describe("hosts: [a1, a2]");
     assert_says(&lab.muster("up --yes").success(), &["sweep --give-up a3"]);
-    lab.muster("sweep --give-up a3").success();
+    lab.muster("state sweep --give-up a3").success();
     lab.take_offline("a2");
     assert_says(&lab.muster("down --yes"), &["down lab --give-up"]);
     assert_says(&lab.muster("down --yes --give-up").success(), &["web-2 on a2"]);
@@ -139,17 +142,17 @@ fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
     let lab = Lab::new(2);
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
-    lab.muster("backup saved").success();
+    lab.muster("state backup saved").success();
     lab.describe("hosts: [a1, a2]");
     lab.muster("up").success();
     lab.sandbox.use_state_home("other");
-    lab.muster("restore saved").success();
+    lab.muster("state restore saved").success();
     assert_says(&lab.muster("status"), &["does not know the hosts of web-2"]);
     let refused = lab.muster("up --jsonl").exits(1);
     assert_says(&refused, &["already web-2", "state adopt"]);
     assert!(!refused.stdout.contains("run_started"), "{refused}");
     assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-2 are not known"]);
-    lab.muster("adopt -f cluster.yaml").success();
+    lab.muster("state adopt -f cluster.yaml").success();
     lab.muster("down --yes").success();
     assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, TRACES)), [""; 2]);
 }
@@ -159,18 +162,18 @@ fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
     let lab = lab_with_recipe(2, "{{ secrets.password }}\n");
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
-    lab.muster("backup saved").success();
+    lab.muster("state backup saved").success();
     lab.describe("hosts: [a1], recipe: ledger");
     lab.muster("up").success();
-    lab.muster("keys rotate").success();
+    lab.muster("gossip keys rotate").success();
     let password = lab.hosts.run("a1", "cat /etc/ledger.conf");
     lab.sandbox.use_state_home("other");
-    for (command, code) in [("restore saved", 0), ("start", 1), ("metal rollback web-1", 1)] {
+    for (command, code) in [("state restore saved", 0), ("start", 1), ("metal rollback web-1", 1)] {
         assert_says(&lab.muster(command).exits(code), &["may have been changed"]);
     }
     assert_says(&lab.muster("status"), &["may have been changed"]);
     assert_says(&lab.muster("up --yes").exits(1), &["ledger/password"]);
-    lab.muster("adopt -f cluster.yaml").success();
+    lab.muster("state adopt -f cluster.yaml").success();
     lab.describe("hosts: [a1, a2], recipe: ledger");
     lab.muster("up").success();
     assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, "cat /etc/ledger.conf")), [password.as_str(); 2]);

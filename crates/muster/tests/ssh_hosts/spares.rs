@@ -29,7 +29,7 @@ fn a_spare_takes_the_place_of_a_host_that_is_offline() {
     assert_says(&lab.muster("up").success(), &["spare of group web: a1"]);
     lab.hosts.run("a1", is_spare);
     wait_for("web-1 on its new host", PATIENCE, || {
-        let members = lab.muster("members").stdout;
+        let members = lab.muster("gossip members").stdout;
         (members.matches("alive").count() == 3 && members.contains("10.91.0.14")).then_some(())
     });
     // Healing waits half a minute between its attempts.
@@ -56,7 +56,7 @@ fn healing_leaves_a_protected_node_on_its_lost_host() {
     lab.take_offline("a1");
     lab.take_offline("a2");
     wait_for("both nodes to be missed", PATIENCE, || {
-        (lab.muster("members").stdout.matches("failed").count() == 2).then_some(())
+        (lab.muster("gossip members").stdout.matches("failed").count() == 2).then_some(())
     });
     let controller = lab.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
     wait_for("a node on the spare", 2 * PATIENCE, || lab.try_on("a5", "sleep 1; test -s /etc/node").then_some(()));

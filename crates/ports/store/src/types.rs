@@ -358,6 +358,7 @@ impl StoreError {
                 Some("clusters keep running; check the database and MUSTER_STORE, then run the command again")
             }
             Self::Unusable { hint, .. } => Some(hint),
+            Self::InUse { .. } => Some(Self::IN_USE_HINT),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_aws::Xml;
-use muster_cloud::{SCOPE_DOCUMENT, SshAccess};
+use muster_cloud::SshAccess;
 use muster_doc::Tree;
 use muster_provider::{
     Account as _, AgentUpdate as _, BuildProgress, BuiltImage, Credentials, Documents, ImageBuilder, ImageContent,
@@ -55,10 +55,7 @@ impl Ec2ImageBuilder {
 
     fn open(&self, scope: &str, settings: Option<&Tree>) -> Result<(Ec2Provider, Arc<SshAccess>)> {
         let documents = self.documents.at(scope);
-        // An interrupted build of an older version.
-        if let Ok(record) = fs_err::read(self.folder().join(scope).join(SCOPE_DOCUMENT)) {
-            documents.get_or_put(SCOPE_DOCUMENT, &record)?;
-        }
+        crate::migrations::import_scope(&self.folder().join(scope), &documents)?;
         let context = OpenContext {
             scope: scope.to_owned(),
             documents,

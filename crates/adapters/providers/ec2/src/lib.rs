@@ -12,6 +12,7 @@ mod firewall;
 mod image_builder;
 mod instances;
 mod launch;
+mod migrations;
 mod notes;
 mod preflight;
 mod provider;

@@ -49,7 +49,7 @@ impl Notes {
     pub(crate) fn unseen(&self, kind: &str) -> Vec<String> {
         let now = Timestamp::now();
         let is_old = |name: &str| {
-            // Notes of older versions have no time, and get it here.
+            // A note without a time gets it here.
             let written = self.0.update_json(&time_of(name), |at: &mut Option<Timestamp>| *at.get_or_insert(now));
             written.is_ok_and(|at| at < now - 3 * VISIBLE_WITHIN)
         };

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
-use std::net::Ipv4Addr;
 use std::path::Path;
 
 use muster_types::{ClientToken, NodeName, Redacted};
@@ -61,18 +60,10 @@ pub(crate) struct BootDocument {
     pub(crate) root: ServedFile,
     /// See `NodeNetwork::files`.
     pub(crate) network: BTreeMap<String, String>,
-    /// For the first stage of version 0.3. `None`: the site's DHCP server gives it.
-    pub(crate) address: Option<StaticAddress>,
+    /// `None`: the site's DHCP server gives it.
+    pub(crate) address: Option<crate::migrations::StaticAddress>,
     /// For the kernel on the disk.
     pub(crate) arguments: String,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct StaticAddress {
-    pub(crate) address: Ipv4Addr,
-    pub(crate) prefix: u8,
-    pub(crate) gateway: Option<Ipv4Addr>,
-    pub(crate) dns: Vec<Ipv4Addr>,
 }
 
 /// Sent with each report of the first stage.

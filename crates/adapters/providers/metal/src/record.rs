@@ -5,14 +5,12 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ipnet::Ipv4Net;
 use muster_provider::{Documents, ImageId, Machine, MachineState, ProviderError, Tags};
 use muster_types::{ClientToken, Mac, MachineId, NodeName, Redacted, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::file::definition::{BootSettings, Mode};
 use crate::file::installer::Installer;
-use crate::file::settings::Settings;
 use crate::hardware::Hardware;
 use crate::messages::ServedFile;
 use crate::node_network::NodeNetwork;
@@ -32,9 +30,9 @@ pub(crate) struct Record {
     pub(crate) address: Ipv4Addr,
     pub(crate) mode: Mode,
     pub(crate) boot: BootSettings,
-    /// What its system has, or gets. `None` in records of version 0.3.
+    /// What its system has, or gets. `None` if it was not recorded.
     pub(crate) network: Option<NodeNetwork>,
-    /// False if `network` was derived from the file: after version 0.3, which recorded edits without applying them, or a takeover.
+    /// False if `network` was derived from the file, as after a takeover.
     #[serde(default)]
     pub(crate) is_network_known: bool,
     /// What a takeover has read from its disk, until the next `up`.
@@ -124,21 +122,6 @@ impl Record {
     pub(crate) fn has_order_to_write(&self) -> bool {
         self.is_unfinished()
             && (self.attempt.consented_at.is_some() || self.mode == Mode::Disk && self.attempt.order.is_some())
-    }
-
-    /// For a record of version 0.3, what that has written. `subnet`: the one of that time, if it is known.
-    pub(crate) fn network_or_released(
-        &self,
-        settings: &Settings,
-        subnet: Option<Ipv4Net>,
-    ) -> Result<NodeNetwork, ProviderError> {
-        if self.network.is_some() || self.mode == Mode::Installer {
-            return Ok(self.network.clone().unwrap_or_default());
-        }
-        let mut released = Settings::default();
-        (released.subnet, released.proxy) = (subnet.or(settings.subnet), settings.proxy);
-        (released.gateway, released.dns) = (self.boot.gateway, self.boot.dns.clone());
-        NodeNetwork::new(&released, self.mac, self.address)
     }
 
     /// Whether its next boot is one from the network.

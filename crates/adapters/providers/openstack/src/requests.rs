@@ -59,7 +59,7 @@ impl Project {
 
     async fn await_noted(&self, name: &str) -> Result<Option<Item>, ApiError> {
         let Some(note) = self.documents.get(name).map_err(ProviderError::from)? else { return Ok(None) };
-        // A power failure could leave a note of an older version empty; that request is over.
+        // Only a power failure leaves a note empty; that request is over.
         let Ok(request) = self.documents.parse(&note) else { return Ok(None) };
         self.outcome(&request).await
     }

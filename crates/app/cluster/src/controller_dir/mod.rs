@@ -70,6 +70,14 @@ impl ControllerDir {
         std::os::unix::net::UnixStream::connect(&self.socket).is_ok()
     }
 
+    /// Whether a controller runs for this state folder, or a move excludes one. Creates nothing.
+    pub fn is_locked(&self) -> std::io::Result<bool> {
+        match fs_err::File::open(self.folder.join("lock")) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            file => Ok(FileLock::try_acquire(file?, LockMode::Exclusive)?.is_none()),
+        }
+    }
+
     pub fn operators(&self) -> Operators {
         Operators::new(self.documents.clone())
     }

@@ -4,6 +4,7 @@ use muster_api::Role;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_server::{OperatorError, OperatorTerms};
+use muster_store::StoreError;
 use muster_types::Redacted;
 
 use super::ControllerDir;
@@ -37,6 +38,9 @@ pub fn invite(
 }
 
 pub fn failed(error: OperatorError) -> Failure {
+    if let OperatorError::Store(error @ StoreError::InUse { .. }) = error {
+        return error.into();
+    }
     let hint = match &error {
         OperatorError::Known(name) => format!("remove the existing operator first: `muster operator rm {name}`"),
         OperatorError::Unknown(_) => "`muster operator ls` lists the operators".to_owned(),

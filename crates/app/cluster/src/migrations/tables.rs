@@ -1,7 +1,7 @@
 //! Raises the formats of the tables, after a backup. That locks out earlier releases, which would ignore or erase what is new.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_app::paths::Paths;
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::{former_state, preview, reaper, state_files};
 use crate::context::Context;
+use crate::controller_dir::ControllerDir;
 use crate::state::backend;
 use crate::state::holder::holder;
 
@@ -140,7 +141,7 @@ fn require_unused(records: &Connection, paths: &Paths) -> Result<(), StoreError>
         // The names of the leases of standbys begin in the same way.
         LeaseEntry::list(records, CONTROL)?.iter().any(LeaseEntry::is_held)
     } else {
-        controller_runs(&paths.state).map_err(failed)?
+        ControllerDir::of(paths).is_locked().map_err(failed)?
     };
     if has_controller {
         return Err(StoreError::InUse { user: "the controller".to_owned() });
@@ -155,13 +156,6 @@ fn require_unused(records: &Connection, paths: &Paths) -> Result<(), StoreError>
         let holder = &lease.holder;
         Err(StoreError::InUse { user: format!("`{}` (process {} on {})", holder.command, holder.pid, holder.host) })
     })
-}
-
-fn controller_runs(state: &Path) -> io::Result<bool> {
-    match fs_err::File::open(state.join("controller/lock")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        file => Ok(FileLock::try_acquire(file?, LockMode::Exclusive)?.is_none()),
-    }
 }
 
 /// The documents as they are.

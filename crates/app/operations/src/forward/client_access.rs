@@ -30,8 +30,9 @@ impl ClientAccess {
     pub async fn open(orchestrator: Orchestrator, ports: &LocalPorts, program: &ThisProgram) -> Result<Self, Failure> {
         let recipe = orchestrator.recipe();
         let folder = tempfile::Builder::new().prefix("muster-").permissions(Permissions::from_mode(0o700)).tempdir()?;
-        let connect = program.command_line(&["connect", recipe, "--stdio"]);
-        let describe = async |port: u16| program.output(&["connect", recipe, &format!("--describe={port}")]).await;
+        let connect = program.command_line(&["recipe", "connect", recipe, "--stdio"]);
+        let describe =
+            async |port: u16| program.output(&["recipe", "connect", recipe, &format!("--describe={port}")]).await;
 
         match orchestrator {
             Orchestrator::Kubernetes => {

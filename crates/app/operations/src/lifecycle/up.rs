@@ -144,10 +144,6 @@ impl Source<'_> {
     fn saved_plan(&self, context: &Context) -> Result<Option<PlanFile>, Failure> {
         let Some(file) = self.file else { return Ok(None) };
         let plan = PlanFile::read(file, context)?;
-        if plan.as_ref().is_some_and(|plan| !plan.covers_content()) {
-            let message = "this plan is from an earlier release, and does not cover copied files and inventories";
-            context.reporter.problem(message, "save it again to have them checked: `muster plan -o FILE.plan`");
-        }
         if plan.is_some() && self.backups != RestoreOptions::default() {
             let message = "`--restore` and `--new-repository` cannot be combined with a saved plan";
             return Err(Failure::usage(message, "give the cluster file instead, with `--expect-plan HASH`"));

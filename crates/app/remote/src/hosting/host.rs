@@ -103,11 +103,7 @@ impl Host {
         let Ok(answer) = serde_json::from_slice::<Result<T, Refusal>>(&output.stdout) else {
             let message =
                 format!("the controller's program on {} gives no answer: {}", self.name(), output.stderr.trim());
-            return Err(Failure::new(
-                message,
-                "if it is older than this one, run `muster upgrade`",
-                ExitStatus::FAILED,
-            ));
+            return Err(Failure::new(message, "`muster upgrade` gives it this program", ExitStatus::FAILED));
         };
         answer.map_err(|Refusal { message, hint, status }| {
             Failure::new(format!("{}: {message}", self.name()), hint, ExitStatus(status))

@@ -7,6 +7,7 @@ pub mod host;
 mod journal;
 pub mod maintenance;
 mod plan;
+pub mod upgrade;
 
 use std::path::PathBuf;
 use std::time::Duration;

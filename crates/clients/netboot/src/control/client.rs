@@ -48,11 +48,6 @@ impl BootClient {
         }
     }
 
-    /// Fails for a service of version 0.3, which ignores `BootMachine::needs_holder`.
-    pub async fn require_holds(&mut self) -> Result<(), BootError> {
-        self.call(Method::POST, &format!("{HOLD}?order="), body(Bytes::new()), TIMEOUT).await
-    }
-
     /// Also serves the machines and the discovery of this configuration, as long as the order is held.
     pub async fn extend(&mut self, order: &str, config: &BootConfig) -> Result<(), BootError> {
         let json = serde_json::to_vec(&(order, config)).map_err(io::Error::from)?;

@@ -81,9 +81,7 @@ async fn hold(
     query: Result<Query<HoldQuery>, QueryRejection>,
 ) -> Result<Json<()>, BootError> {
     let Query(query) = query.map_err(|_| BootError::request("`order` is missing"))?;
-    if !query.order.is_empty() {
-        crate::holds::hold(&service.shared, &query.order).await;
-    }
+    crate::holds::hold(&service.shared, &query.order).await;
     Ok(Json(()))
 }
 

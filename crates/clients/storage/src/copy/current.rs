@@ -81,7 +81,7 @@ pub(super) async fn is_current(
     let time = if to.is_flat() { copy.recorded } else { copy.modified };
     let agreement = match full.agreement(copy.size, time) {
         _ if receipts.confirms(to, existing, source) => Agreement::Seconds,
-        // Earlier versions gave a copy the time of the upload.
+        // A copy may carry the time at which its source was uploaded.
         Agreement::None if time.is_some() && time == full.modified => Agreement::Seconds,
         agreement => agreement,
     };

@@ -46,7 +46,7 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let listed = own(&["ls"])?;
     let plan = own(&["plan"])?;
     sandbox.muster(&["down", CLUSTER, "--yes"]).success();
-    let fold = time(args.runs, || sandbox.command(&["nodes", "fold"]), Some(&list))?;
+    let fold = time(args.runs, || sandbox.command(&["node", "set", "fold"]), Some(&list))?;
     let peer = nodeset()?;
     let theirs = time(args.runs.min(5), || folding(&peer), Some(&list))?;
     let mut text = format!("Medians of {} runs.\n\n| command | takes | aim |\n|---|--:|--:|\n", args.runs);
@@ -55,7 +55,7 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
         (format!("`muster status` of {} nodes", args.nodes), status, "50 ms"),
         ("`muster ls`".to_owned(), listed, ""),
         (format!("`muster plan` of {} nodes, nothing changed", args.nodes), plan, ""),
-        (format!("`muster nodes fold` of {} names", args.names), fold, "50 ms"),
+        (format!("`muster node set fold` of {} names", args.names), fold, "50 ms"),
         (format!("`nodeset --fold` of {} names", args.names), theirs, ""),
     ];
     for (name, took, aim) in rows {

@@ -15,16 +15,16 @@ pub(super) fn command_line() -> Result<String> {
 }
 
 pub(super) fn schema() -> Result<String> {
-    read(muster(&["schema"])?)
+    read(muster(&["file", "schema"])?)
 }
 
 /// The schema of all `--json` output.
 pub(super) fn output_schema() -> Result<String> {
-    read(muster(&["schema", "all"])?)
+    read(muster(&["file", "schema", "all"])?)
 }
 
 pub(super) fn openapi() -> Result<String> {
-    read(muster(&["schema", "openapi"])?)
+    read(muster(&["file", "schema", "openapi"])?)
 }
 
 #[derive(Deserialize)]

@@ -47,7 +47,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
     /// Only list what would be copied and removed
-    #[arg(long, short_alias = 'n')]
+    #[arg(long)]
     dry_run: bool,
     /// Also copy files that seem unchanged
     #[arg(short = 'I', long)]
@@ -68,7 +68,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE", env = SSH_CONFIG)]
     ssh_config: Option<PathBuf>,
     /// Maximum number of machines in parallel; default: all for a copy to nodes, otherwise 64
-    #[arg(long = "parallel", alias = "fanout", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(long = "parallel", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     fanout: Option<u16>,
 }
 

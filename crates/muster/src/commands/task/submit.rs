@@ -70,7 +70,7 @@ struct What {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     env: Vec<(String, String)>,
     /// Run in this folder on the worker; default: the current folder, if the worker has it
-    #[arg(long = "cwd", alias = "dir", value_name = "FOLDER")]
+    #[arg(long = "cwd", value_name = "FOLDER")]
     dir: Option<String>,
     /// Fetch a file or folder into the task's folder first. That is then a new one, unless `--cwd` is given
     #[arg(long, value_name = "URL[:PATH]", value_parser = DataFile::input)]

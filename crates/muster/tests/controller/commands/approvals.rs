@@ -112,14 +112,13 @@ fn a_saved_plan_goes_from_one_machine_to_another_through_a_controller() {
 }
 
 #[test]
-fn a_saved_plan_of_release_0_3_is_applied() {
+fn a_saved_plan_of_release_0_3_is_read_and_outdated() {
     require_nodes();
     let sandbox = new_sandbox();
     let file = sandbox.write("cluster.yaml", "cluster: lab\ngroups: { web: { files: { /etc/first: one } } }\n");
     sandbox.write("old.plan", &include_str!("release-0.3.plan").replace("FILE", utf8(&file)));
-    let up = sandbox.muster(&["up", "old.plan"]).success();
-    assert!(up.stderr.contains("from an earlier release"), "{up}");
-    assert_eq!(first_on("web-1", &sandbox), "one");
+    let up = sandbox.muster(&["up", "old.plan"]).exits(1);
+    assert!(up.stderr.contains("it was made by another release"), "{up}");
 }
 
 fn waiting(sandbox: &Sandbox, words: &[&str]) -> Running {

@@ -111,7 +111,7 @@ fn sweep_ends_virtual_machines_whose_state_was_deleted() {
     wait_for("QEMU", LONG, || (!setup.processes("qemu-system").is_empty() || !up.is_running()).then_some(()));
     up.kill();
     fs_err::rename(setup.sandbox.state(), setup.sandbox.work().join("deleted")).unwrap();
-    let swept = setup.muster("sweep --yes").success();
+    let swept = setup.muster("state sweep --yes").success();
     assert!(swept.stdout.contains("of vm-1"), "{swept}");
     wait_for("the end of the supervisor", LONG, || setup.processes("").is_empty().then_some(()));
     setup.assert_nothing_is_left();

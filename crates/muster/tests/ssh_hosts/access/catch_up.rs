@@ -209,15 +209,15 @@ fn a_restored_state_only_ends_access() {
     lab.muster("up").success();
     describe(&lab, 2, "users: [{ name: carol, ssh_authorized_keys: [ssh-rsa CAROL] }]");
     up_without_first(&lab);
-    lab.muster("backup saved").success();
+    lab.muster("state backup saved").success();
     start_agent(&lab);
 
     lab.sandbox.use_state_home("other");
-    lab.muster("restore saved").success();
+    lab.muster("state restore saved").success();
     serve_until(&lab, |status| status.contains("access of bob has ended") && !status.contains("by itself"));
     assert_eq!(lab.hosts.run("a1", "! id carol && ! grep BOB ~bob/.ssh/authorized_keys && cat /etc/version"), "v1");
 
     // The node has the recorded document, but less access than that gives.
     lab.sandbox.use_state_home("third");
-    assert_says(&lab.muster("restore saved").success(), &["may have been changed"]);
+    assert_says(&lab.muster("state restore saved").success(), &["may have been changed"]);
 }

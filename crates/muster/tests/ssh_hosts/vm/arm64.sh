@@ -28,7 +28,7 @@ services:
   site: { command: exec httpd -f -p 8000 -h /srv, nodes: "@arm" }
 END
 muster up --yes
-eventually 'arm-1 .*alive' muster members
+eventually 'arm-1 .*alive' muster gossip members
 eventually first on intel-1 'curl -sm5 site.service:8000'
 sed -i s/first/second/ cluster.yaml
 muster up --yes

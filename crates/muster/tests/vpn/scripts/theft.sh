@@ -25,9 +25,9 @@ eventually 'No such process' kill -0 $session
 
 ip link set hub2-eth0 up
 sleep 35
-expect 'lost-1 .*failed' muster members
+expect 'lost-1 .*failed' muster gossip members
 muster access enrol lost-1 --yes --json
-eventually 'lost-1 .*alive' muster members
+eventually 'lost-1 .*alive' muster gossip members
 
 echo 'vpn: { hub: gate }' >>cluster.yaml
 muster up --yes

@@ -195,7 +195,7 @@ impl Watch<'_> {
 
     async fn hold_order(&self) -> Result<(), ProviderError> {
         let server = services::required_server(self.metal, &self.record).await?;
-        Box::pin(consent::require_support(self.metal, &server)).await?;
+        Box::pin(consent::use_this_program(self.metal, &server)).await?;
         let held = Some((server, self.record.attempt.id.clone()));
         if *self.held.borrow() != held {
             self.held.send_replace(held);

@@ -14,8 +14,9 @@ use muster_types::Timestamp;
 use crate::file::definition::Mode;
 use crate::file::installer::{self, ANSWERS, JOIN};
 use crate::file::settings::Settings;
-use crate::messages::{BOOT, BOOTSTRAP, BootDocument, HTTP_PORT, ORDER, ServedFile, StaticAddress};
+use crate::messages::{BOOT, BOOTSTRAP, BootDocument, HTTP_PORT, ORDER, ServedFile};
 use crate::metal::Metal;
+use crate::migrations;
 use crate::record::{Image, Progress, Record};
 
 /// After a power cut, a head resets a silent machine this often.
@@ -158,20 +159,13 @@ fn documents(metal: &Metal, record: &Record) -> Result<BTreeMap<String, Document
             limited(BOOTSTRAP, record.user_data.expose()),
         ]),
         None => {
-            let Settings { subnet, proxy, gateway, dns, .. } = &metal.settings;
-            let address = subnet.filter(|_| !proxy).map(|subnet| StaticAddress {
-                address: record.address,
-                prefix: subnet.prefix_len(),
-                gateway: *gateway,
-                dns: dns.clone(),
-            });
             let boot = BootDocument {
                 name: record.name.clone(),
                 token: record.token.clone(),
                 is_diskless: record.mode == Mode::Diskless,
                 root: record.image.root.clone(),
-                address,
-                network: record.network_or_released(&metal.settings, None)?.files,
+                address: migrations::static_address(record, &metal.settings),
+                network: migrations::network_of(record, &metal.settings, None)?.files,
                 arguments: kernel_arguments(record),
             };
             let boot = Document { text: serde_json::json!(boot).to_string(), until: None };

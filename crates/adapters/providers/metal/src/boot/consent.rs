@@ -15,22 +15,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A service and the id of an order.
 pub(super) type Held = Option<(Server, String)>;
 
-/// Fails unless the service withdraws orders that nobody holds.
-pub(super) async fn require_support(metal: &Metal, server: &Server) -> Result<(), ProviderError> {
-    let unreachable = |error| services::unreachable(server, &error);
-    let ask = async || {
-        let answer = services::connect(metal, server).await.map_err(unreachable)?.require_holds().await;
-        answer.map_err(|error| services::failed(server, &error))
-    };
-    if *server == Server::Own {
-        let link = metal.links.of(server);
-        let _no_update = link.updated.lock().await;
-        if ask().await.is_err() {
-            metal.own_service.end_process().await.map_err(unreachable)?;
-            metal.own_service.start().await.map_err(unreachable)?;
-        }
+/// The service on this machine outlives the program that has started it. Only this program's service gets an order to write a disk.
+pub(super) async fn use_this_program(metal: &Metal, server: &Server) -> Result<(), ProviderError> {
+    if *server != Server::Own {
+        return Ok(());
     }
-    ask().await
+    let link = metal.links.of(server);
+    let _no_update = link.updated.lock().await;
+    metal.own_service.start_this_program().await.map_err(|error| services::unreachable(server, &error))
 }
 
 /// Follows the value until it is dropped.

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -67,16 +68,29 @@ impl OwnService {
         Ok(())
     }
 
+    /// Like `start`, but replaces a service that runs another file than this process.
+    pub(crate) async fn start_this_program(&self) -> io::Result<()> {
+        let file_of = |process: &str| fs_err::metadata(format!("/proc/{process}/exe")).map(|it| (it.dev(), it.ino()));
+        if let Some(process) = self.process().await
+            && file_of(&process.to_string()).ok() != Some(file_of("self")?)
+        {
+            self.end_process().await?;
+        }
+        self.start().await
+    }
+
+    async fn process(&self) -> Option<i32> {
+        self.connect().await.ok()?.peer_cred().ok()?.pid().filter(|id| *id > 1)
+    }
+
     /// Also removes its files.
     pub(crate) async fn stop(&self) -> io::Result<()> {
         self.end_process().await?;
         muster_sys::user::remove_tree(&self.folder)
     }
 
-    pub(crate) async fn end_process(&self) -> io::Result<()> {
-        if let Some(process) =
-            self.connect().await.ok().and_then(|stream| stream.peer_cred().ok()?.pid()).filter(|id| *id > 1)
-        {
+    async fn end_process(&self) -> io::Result<()> {
+        if let Some(process) = self.process().await {
             kill(Pid::from_raw(process), Signal::SIGTERM)?;
             let mut backoff = Backoff::from_millis(5, 200).within(START_TIMEOUT);
             while self.connect().await.is_ok() && backoff.wait().await {}

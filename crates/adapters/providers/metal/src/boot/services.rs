@@ -250,7 +250,6 @@ pub(super) fn unreachable(server: &Server, error: &io::Error) -> ProviderError {
 pub(crate) fn failed(server: &Server, error: &BootError) -> ProviderError {
     let new = if error.code() == "connection" { ProviderError::temporary } else { ProviderError::permanent };
     let hint = match error.code() {
-        "not_found" => "update its agent: `muster upgrade`".to_owned(),
         "other_server" => {
             format!("{} (`proxy: true` under `metal` selects proxyDHCP)", error.hint().unwrap_or_default())
         }

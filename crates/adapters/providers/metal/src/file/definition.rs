@@ -42,7 +42,7 @@ pub(crate) struct BootSettings {
     #[serde(default)]
     pub(crate) dns: Vec<Ipv4Addr>,
     pub(crate) boot_mode: Option<BootMode>,
-    /// `None` in records of version 0.3.
+    /// `None` if they were not recorded.
     pub(crate) drivers: Option<Vec<String>>,
 }
 

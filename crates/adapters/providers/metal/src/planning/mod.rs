@@ -19,6 +19,7 @@ use crate::file::definition::{Definition, Mode, subnet_in};
 use crate::file::installer::Target;
 use crate::hardware::{Marks, rule};
 use crate::metal::Metal;
+use crate::migrations;
 use crate::network::has_agent;
 use crate::observe;
 use crate::record::{Progress, Record};
@@ -72,7 +73,7 @@ pub(crate) async fn plan(metal: &Metal, wanted: &[WantedMachine]) -> Result<Boot
     Ok(plan)
 }
 
-/// The record of a machine of the file, with the parts that version 0.3 has not stored. For a new node, that of its predecessor.
+/// The record of a machine of the file, with the parts that were not recorded. For a new node, that of its predecessor.
 pub(crate) fn record_of(
     wanted: &WantedMachine,
     definition: &Definition,
@@ -84,7 +85,7 @@ pub(crate) fn record_of(
     };
     let Some(mut record) = records.iter().find(is_own).cloned() else { return Ok(None) };
     record.network =
-        Some(record.network_or_released(&definition.settings, wanted.made_from.as_deref().and_then(subnet_in))?);
+        Some(migrations::network_of(&record, &definition.settings, wanted.made_from.as_deref().and_then(subnet_in))?);
     record.boot.drivers.get_or_insert_with(|| definition.settings.drivers.clone());
     Ok(Some(record))
 }

@@ -207,12 +207,7 @@ impl<'a> FileGoal<'a> {
 impl FilePlan<'_> {
     /// What a saved plan records, and is compared with.
     pub fn made(&self) -> Made<'_> {
-        Made {
-            plan: &self.reviewable,
-            reality: &self.preconditions,
-            sources: &self.cluster.compiled.sources,
-            content: &self.content,
-        }
+        Made { plan: &self.reviewable, reality: &self.preconditions, content: &self.content }
     }
 
     pub fn undone(&self) -> &[Undone] {

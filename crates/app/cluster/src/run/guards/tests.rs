@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use muster_doc::SourceMap;
 use muster_engine::Preconditions;
 use muster_types::{Generation, MachineId};
 
@@ -94,7 +93,6 @@ struct Case {
     overwritten: Vec<NodeName>,
     findings: Findings<'static>,
     reality: Preconditions,
-    sources: SourceMap,
     content: crate::run::content::Content,
 }
 
@@ -161,7 +159,7 @@ impl Case {
     }
 
     fn saved(&mut self) -> &mut Self {
-        let made = Made { plan: &self.plan(), reality: &self.reality, sources: &self.sources, content: &self.content };
+        let made = Made { plan: &self.plan(), reality: &self.reality, content: &self.content };
         let place =
             crate::run::plan_file::Place::new(Path::new("cluster.yaml"), Path::new("a.plan"), None, None).unwrap();
         let saved = PlanFile::new(place, &ReadOptions::default(), &muster_plan::Policy::default(), &made).unwrap();
@@ -176,7 +174,7 @@ impl Case {
         let plan = &self.plan();
         let findings = Findings {
             plan: Some(plan),
-            reviewable: Some(Made { plan, reality: &self.reality, sources: &self.sources, content: &self.content }),
+            reviewable: Some(Made { plan, reality: &self.reality, content: &self.content }),
             hazard: self.hazard.as_ref(),
             unknown_hosts: &self.unknown_hosts,
             protected: &self.overwritten,

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_doc::SourceMap;
 use muster_engine::Preconditions;
 use muster_plan::Plan;
 use muster_store::ProviderChoice;
@@ -21,7 +20,6 @@ use crate::context::Context;
 use crate::file::read::ReadOptions;
 use crate::run::content::Content;
 
-/// Releases up to 0.3 wrote format 1, which has `sources` instead of `content`.
 const VERSION: u32 = 2;
 /// File extension of saved plans.
 const ENDING: &str = "plan";
@@ -52,9 +50,7 @@ pub struct PlanFile {
     /// Those that `--limit` leaves out.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub excluded: BTreeSet<NodeName>,
-    /// SHA-256 of the cluster file and the texts that were parsed with it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    sources: Option<String>,
+    /// `None` in format 1.
     #[serde(default)]
     content: Option<Content>,
     /// SHA-256 of `reality`.
@@ -70,7 +66,6 @@ pub struct PlanFile {
 pub struct Made<'a> {
     pub plan: &'a Plan,
     pub reality: &'a Preconditions,
-    pub sources: &'a SourceMap,
     pub content: &'a Content,
 }
 
@@ -102,7 +97,6 @@ impl PlanFile {
             name: reading.name.clone(),
             replace: policy.replace.clone(),
             excluded: policy.excluded.clone().unwrap_or_default(),
-            sources: None,
             content: Some(made.content.clone()),
             reality_hash: made.reality.hash(),
             reality: made.reality.clone(),
@@ -187,17 +181,9 @@ impl PlanFile {
         Ok(())
     }
 
-    /// Plans of format 1 do not cover copied files, inventories and secrets.
-    pub fn covers_content(&self) -> bool {
-        self.content.is_some()
-    }
-
     /// Lists the differences in what nodes would get, and in the version from which the plan starts.
     fn other_content(&self, now: &Made<'_>) -> Vec<String> {
-        let edited = || format!("{} or a file that it refers to was edited", self.file().display());
-        let Some(saved) = &self.content else {
-            return (self.sources != Some(muster_engine::sources_hash(now.sources))).then(edited).into_iter().collect();
-        };
+        let Some(saved) = &self.content else { return vec!["it was made by another release of Muster".to_owned()] };
 
         let mut differences = Vec::new();
         let base = self.plan["from_version"].as_u64();
@@ -214,7 +200,7 @@ impl PlanFile {
         if saved.program != now.content.program {
             differences.push(format!("it was made by Muster {}, and this is {}", saved.program, now.content.program));
         } else if saved.files != now.content.files {
-            differences.push(edited());
+            differences.push(format!("{} or a file that it refers to was edited", self.file().display()));
         }
         if saved.secrets != now.content.secrets {
             differences.push("a secret has another value".to_owned());
@@ -226,8 +212,7 @@ impl PlanFile {
     pub fn check(&self, now: &Made<'_>) -> Result<(), Failure> {
         let mut moved = self.other_content(now);
         moved.extend(self.reality.moved(now.reality));
-        let hash = if self.covers_content() { now.plan.hash().to_owned() } else { now.plan.hash_of_entries() };
-        if hash != self.hash && moved.is_empty() {
+        if now.plan.hash() != self.hash && moved.is_empty() {
             moved = self.other_actions(now.plan);
         }
         if moved.is_empty() {
