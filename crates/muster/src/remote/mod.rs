@@ -158,8 +158,12 @@ impl RemoteController {
         let mut release = ask().await?;
         let placement = match (self.installation.as_deref(), self.process) {
             (Some(RemoteAccess::Ssh(access)), _) => {
-                if step == HostStep::Upgrade || (step == HostStep::IntroduceHosts && release.is_older()) {
+                if step == HostStep::Upgrade {
                     Box::pin(upgrade::upgrade(access, &release, context)).await?;
+                    release = ask().await?;
+                } else if step == HostStep::IntroduceHosts
+                    && Box::pin(upgrade::catch_up(access, &release, context)).await?
+                {
                     release = ask().await?;
                 }
                 Placement::InstalledBySsh

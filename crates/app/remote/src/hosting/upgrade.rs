@@ -37,10 +37,6 @@ impl Release {
         Ok(Self(client.get::<Health>("the health", "/api/v1/health").await?.version))
     }
 
-    pub fn is_older(&self) -> bool {
-        self.order().is_lt()
-    }
-
     fn order(&self) -> Ordering {
         muster_types::natural_order(&self.0, VERSION)
     }
@@ -64,6 +60,14 @@ impl Release {
         let message = format!("nothing was done: the controller has Muster {}, and this program is {VERSION}", self.0);
         Err(Failure::usage(message, hint).because(ErrorCode::OtherRelease))
     }
+}
+
+/// Updates a controller of an earlier release. Returns whether it was one.
+pub async fn catch_up(access: &SshAccess, release: &Release, context: &Context) -> Result<bool, Failure> {
+    if release.order().is_ge() {
+        return Ok(false);
+    }
+    upgrade(access, release, context).await.map(|()| true)
 }
 
 /// Gives the controller this program, unless it has a newer one. The controller converts its state when it starts.
