@@ -94,7 +94,7 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         let work = async || run_when_unlocked(command, context).await;
         let result = Box::pin(audit::recorded(execution.order, context, work)).await;
         // A command that uses only documents has not told the user yet.
-        migrations::announce(context);
+        migrations::announce(&*context.reporter);
         if matches!(execution.route, Route::Change(_) | Route::Look(Permission::Admin))
             && let Err(failure) = Box::pin(logins::withdraw_unused(context)).await
         {

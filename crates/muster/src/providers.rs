@@ -17,7 +17,8 @@ use muster_provider::{Factory, Helper, find_helper};
 use muster_provider_plugin::PluginFactory;
 use muster_supervisor::MachineType;
 
-pub(crate) const REGISTRY: Registry = Registry { providers: factories, formats: &[&OccopusFormat] };
+pub(crate) const REGISTRY: Registry =
+    Registry { providers: factories, formats: &[&OccopusFormat], migrations: muster_cluster::migrations::STEPS };
 
 /// The kinds of machines that the supervisor of a cluster runs.
 pub(crate) const MACHINE_TYPES: &[MachineType] =

@@ -171,7 +171,7 @@ impl OpenAction {
 
 /// Reads all entries, oldest first; orders to the task queue only if `tasks` is set. Skips damaged entries.
 pub fn all(context: &Context, tasks: bool) -> Result<Vec<Action>, Failure> {
-    crate::migrations::run(context)?;
+    crate::migrations::steps::convert_state(context)?;
     let mut actions: Vec<Action> = Vec::new();
     for log in std::iter::once(ORDERS).chain(tasks.then_some(TASKS)) {
         let log = context.documents().at(log);

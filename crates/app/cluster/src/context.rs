@@ -15,7 +15,7 @@ use muster_store::{Documents, Store};
 use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Timestamp};
 
-use crate::migrations;
+use crate::migrations::{preview, steps, tables};
 use crate::registry::Registry;
 use crate::state::backend;
 use crate::state::lock_wait::LockWait;
@@ -65,7 +65,7 @@ impl Context {
     pub fn new(registry: Registry, reporter: Arc<dyn Reporter>, cluster: Option<String>) -> Result<Self, Failure> {
         let (local_commands, reach, caller) = (LocalCommands::from_environment(), reach(), std::env::var(CALLER).ok());
         let paths = Paths::from_environment()?;
-        let documents = migrations::documents(&paths);
+        let documents = tables::documents(&paths);
         Ok(Self {
             registry,
             reporter,
@@ -141,8 +141,8 @@ impl Context {
 
     /// The first call converts a state of an earlier format.
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
-        migrations::run(self)?;
-        if let Some(copy) = migrations::preview::records_file()? {
+        steps::convert_state(self)?;
+        if let Some(copy) = preview::records_file()? {
             return Ok(Arc::new(SqlStore::open(&copy)?));
         }
         if let Some(server) = self.shared()? {

@@ -12,7 +12,6 @@ pub mod format;
 pub mod gossip;
 pub mod health;
 pub mod hosts;
-pub mod hosts_file;
 pub mod lease;
 pub mod migrations;
 pub mod open;

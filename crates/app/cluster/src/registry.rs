@@ -1,4 +1,4 @@
-//! The providers and file formats that the program supports. The program lists them; nothing else names them.
+//! The providers, file formats and migrations that the program supports. The program lists them; nothing else names them.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use muster_types::ClusterName;
 
 use crate::context::Context;
 use crate::format::Format;
+use crate::migrations::Steps;
 
 /// Creates the providers. They may keep files, such as images, below these paths.
 pub type Providers = fn(&Paths) -> Result<Vec<Arc<dyn Factory>>, Failure>;
@@ -20,6 +21,8 @@ pub struct Registry {
     pub providers: Providers,
     /// File formats besides that of cluster files.
     pub formats: &'static [&'static dyn Format],
+    /// What converts a state of an earlier release.
+    pub migrations: Steps,
 }
 
 impl Context {

@@ -1,8 +1,5 @@
 //! Deletes the records and files of a cluster.
 
-use std::io::{self, ErrorKind};
-use std::path::Path;
-
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -11,16 +8,15 @@ use muster_provider::Tags;
 use muster_types::ClusterName;
 
 use crate::context::Context;
-use crate::hosts_file;
-use crate::migrations::former_state;
+use crate::hosts::hosts_file;
+use crate::migrations::cleanup;
 use crate::open::{Opened, holder};
+use crate::state::files::remove_folder;
 
 pub(crate) const BACKUPS_REMEDY: &str =
     "copy them to another place, or do without them, and remove the cluster with `muster down --delete-backups`";
 const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
-/// How many times a folder is removed into which others may still write.
-const REMOVALS_MAX: u32 = 10;
 
 /// Fails if the removal of the cluster would delete a machine that stores backups of data.
 pub async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
@@ -80,10 +76,10 @@ pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
 
 /// Deletes the documents and the folder last: `down` can be run again as long as they exist.
 pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    former_state::forget(name, context)?;
+    cleanup::forget(name, context)?;
     context.documents_of(name).clear()?;
     remove_folder(&context.paths.cluster(name))?;
-    former_state::remove_if_unused(context)?;
+    cleanup::remove_if_unused(context)?;
     if let Err(error) = hosts_file::forget(name) {
         let hint = format!("remove its lines from {}: `sudo muster node addresses --forget {name}`", hosts_file::FILE);
         context.reporter.problem(&error.to_string(), &hint);
@@ -92,17 +88,4 @@ pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     fs_err::remove_dir(context.paths.state.join("clusters")).ok();
     fs_err::remove_dir(&context.paths.runtime).ok();
     Ok(())
-}
-
-/// Removes a folder with everything in it. A process that has just opened the cluster may write into it meanwhile, so this is
-/// repeated if something is left.
-pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
-    for _ in 1..REMOVALS_MAX {
-        match fs_err::remove_dir_all(folder) {
-            Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            result => return result,
-        }
-    }
-    fs_err::remove_dir_all(folder)
 }

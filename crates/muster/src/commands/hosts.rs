@@ -7,7 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::hosts_file::FILE;
+use muster_cluster::hosts::hosts_file::FILE;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_operations::nodes::addresses;

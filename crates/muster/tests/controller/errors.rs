@@ -83,7 +83,7 @@ fn prompts_and_the_output_of_stored_removal_scripts_are_understood() {
     assert_eq!(prompt("Remove it? [y/N] "), Some(sentences::Prompt::YesOrNo));
     assert_eq!(prompt("Password (input is hidden): "), Some(sentences::Prompt::Hidden));
     assert_eq!(prompt("Remove it? [y/N] y"), None);
-    assert_eq!(muster_api::migrations::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
+    assert_eq!(sentences::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
 }
 
 #[test]

@@ -14,7 +14,6 @@ mod kept;
 pub mod lineage;
 pub mod machine;
 mod membership;
-pub mod migrations;
 mod preview;
 mod revocation;
 pub mod rotation;

@@ -17,6 +17,11 @@ pub fn file_changed_by_command(warning: &str) -> Option<&str> {
     step.strip_prefix("write_files[")?.strip_suffix(']')
 }
 
+/// Reads the path of what remains on a host, if the host's stored removal script prints no line with the path alone.
+pub fn remaining_path(text: &str) -> Option<&str> {
+    Some(text.split_once(": ")?.0)
+}
+
 /// The input that a command waits for. The controller passes on only the output of a command, so a mark in that output tells the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prompt {

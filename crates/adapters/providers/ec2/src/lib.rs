@@ -12,7 +12,6 @@ mod firewall;
 mod image_builder;
 mod instances;
 mod launch;
-mod migrations;
 mod notes;
 mod preflight;
 mod provider;

@@ -13,7 +13,6 @@ mod hardware;
 mod images;
 mod messages;
 mod metal;
-mod migrations;
 mod network;
 mod node_network;
 mod observe;

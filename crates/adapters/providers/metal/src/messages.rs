@@ -61,7 +61,7 @@ pub(crate) struct BootDocument {
     /// See `NodeNetwork::files`.
     pub(crate) network: BTreeMap<String, String>,
     /// `None`: the site's DHCP server gives it.
-    pub(crate) address: Option<crate::migrations::StaticAddress>,
+    pub(crate) address: Option<crate::record::migrations::StaticAddress>,
     /// For the kernel on the disk.
     pub(crate) arguments: String,
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use muster_api::migrations;
+use muster_api::sentences;
 use muster_provider::{ProviderError, Remains};
 use muster_ssh::{Problem, Session, SshError};
 
@@ -202,7 +202,7 @@ impl SshProvider {
 fn remaining_paths(output: &str) -> impl Iterator<Item = (String, String)> {
     output.lines().zip(std::iter::once("").chain(output.lines())).filter_map(|(line, previous)| {
         let text = line.strip_prefix("remains ")?;
-        let path = previous.strip_prefix("path ").or_else(|| migrations::remaining_path(text))?;
+        let path = previous.strip_prefix("path ").or_else(|| sentences::remaining_path(text))?;
         Some((text.to_owned(), path.to_owned()))
     })
 }

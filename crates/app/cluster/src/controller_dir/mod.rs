@@ -22,7 +22,7 @@ use muster_stdx::{FileLock, LockMode};
 use muster_store::Documents;
 use muster_types::ClusterName;
 
-use crate::migrations;
+use crate::migrations::tables;
 pub use address::Served;
 
 /// The command name in the controller's leases.
@@ -61,7 +61,7 @@ impl ControllerDir {
         Self {
             folder: paths.state.join("controller"),
             socket: paths.runtime.join("controller.sock"),
-            documents: migrations::documents(paths).at("controller"),
+            documents: tables::documents(paths).at("controller"),
         }
     }
 

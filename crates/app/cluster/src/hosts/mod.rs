@@ -3,6 +3,7 @@
 pub mod away;
 pub mod examination;
 pub mod excused;
+pub mod hosts_file;
 pub mod invited;
 pub mod names;
 pub(crate) mod recognition;

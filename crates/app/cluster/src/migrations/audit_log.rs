@@ -6,11 +6,9 @@ use muster_app::error::Failure;
 use muster_store::{Documents, StoreError, Write};
 use serde_json::{Map, Value};
 
+use super::state_files::FILE_PREFIX;
 use crate::audit::{ORDERS, TASKS};
 use crate::context::Context;
-
-/// Begins the name of a document that has a whole file.
-pub(super) const FILE_PREFIX: &str = "0-";
 
 type Entry = Map<String, Value>;
 

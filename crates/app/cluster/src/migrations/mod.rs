@@ -8,8 +8,9 @@
 //!    restored cluster is converted in the same way.
 
 mod audit_log;
+pub(crate) mod cleanup;
 pub(crate) mod edition;
-pub(crate) mod former_state;
+mod former_state;
 mod key_holders;
 mod node_documents;
 pub mod preview;
@@ -20,11 +21,9 @@ pub(crate) mod state_files;
 pub(crate) mod steps;
 pub(crate) mod tables;
 
-use muster_app::error::Failure;
-use muster_store_sql::migrations::StoredCluster;
-
+pub use self::steps::Steps;
+use self::steps::{ClusterStep, StateStep};
 pub use self::tables::{announce, documents, pending_backup};
-use crate::context::Context;
 
 /// The steps for each cluster, in their order.
 ///
@@ -46,12 +45,5 @@ const CLUSTER_STEPS: &[ClusterStep] = &[
 /// The steps for the documents that belong to no cluster. The same rules apply.
 const STATE_STEPS: &[StateStep] = &[audit_log::convert];
 
-type ClusterStep = fn(&mut StoredCluster, &Context) -> Result<(), Failure>;
-type StateStep = fn(&Context) -> Result<(), Failure>;
-
-/// Converts all that needs it, once in each process. Creates no state. Fails while an earlier release uses the state.
-pub fn run(context: &Context) -> Result<(), Failure> {
-    tables::convert(&context.paths)?;
-    announce(context);
-    steps::run_once(context)
-}
+/// The program puts these into its registry. Steps use the rest of this crate, which therefore does not import them.
+pub const STEPS: Steps = Steps { of_clusters: CLUSTER_STEPS, of_state: STATE_STEPS };

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use muster_app::error::Failure;
+use muster_app::paths::Paths;
 use muster_sql::Connection;
 use muster_store::{StoreError, Write};
 use muster_store_sql::RECORDS;
 use parking_lot::Mutex;
 
 use super::{state_files, tables};
-use crate::context::Context;
+use crate::state::backend;
 use crate::state::backup::TEMPORARY;
 use crate::state::backup::file::export;
 
@@ -33,15 +34,14 @@ pub struct ConvertedCopy {
 
 impl ConvertedCopy {
     /// `None` if the state needs no conversion. Earlier programs may use the state meanwhile.
-    pub fn open(context: &Context) -> Result<Option<Self>, Failure> {
-        let paths = &context.paths;
+    pub fn open(paths: &Paths) -> Result<Option<Self>, Failure> {
         let Some(backup) = tables::pending_backup(paths)? else { return Ok(None) };
         let folder = tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&paths.state)?;
         let (records, documents) = (folder.path().join(RECORDS_FILE), muster_store_sql::documents(folder.path()));
 
         let stored = tables::unconverted_documents(paths)?.list()?;
         documents.commit(stored.into_iter().map(|found| Write::put(found.name, found.content)).collect())?;
-        if let Some(server) = context.shared()? {
+        if let Some(server) = backend::server(paths)? {
             export(&server, &records, None)?;
         } else {
             state_files::import(&paths.state, &state_files::list(&paths.state)?, &documents)?;

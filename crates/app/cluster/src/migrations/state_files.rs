@@ -9,13 +9,13 @@ use muster_stdx::{create_private_dir, write_atomic};
 use muster_store::{Documents, StoreError, Write};
 use sha2::{Digest as _, Sha256};
 
-use super::audit_log::FILE_PREFIX;
-use super::tables::failed;
 use crate::state::backup::file::queue_file;
 use crate::state::files::{find, is_external};
 
 /// The folder in the state folder that keeps the old state.
 pub(super) const COPY: &str = "before-format-3";
+/// Begins the name of a document that has a whole file of the audit log.
+pub(super) const FILE_PREFIX: &str = "0-";
 /// The version of `muster.db`.
 pub(super) const FIRST_FORMAT_WITH_DOCUMENTS: usize = 3;
 
@@ -135,4 +135,8 @@ fn move_to_copy(state: &Path, path: &Path) -> io::Result<()> {
         fs_err::remove_dir(state.join(folder)).ok();
     }
     Ok(())
+}
+
+pub(super) fn failed(source: io::Error) -> StoreError {
+    StoreError::Io { operation: "convert the files of an earlier release", source: source.into() }
 }

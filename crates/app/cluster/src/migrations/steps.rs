@@ -10,11 +10,11 @@ use muster_sql::{Connection, HeldLease};
 use muster_stdx::{Backoff, FileLock, LockMode};
 use muster_store::StoreError;
 use muster_store_sql::RECORDS;
-use muster_store_sql::migrations::{self as stored, WHOLE_STATE};
+use muster_store_sql::migrations::{self as stored, StoredCluster, WHOLE_STATE};
 use muster_types::ClusterName;
 use parking_lot::Mutex;
 
-use super::{CLUSTER_STEPS, STATE_STEPS, preview, tables};
+use super::{preview, tables};
 use crate::context::Context;
 
 /// The name of the lease that excludes converters on other machines.
@@ -30,13 +30,26 @@ thread_local! {
     static IS_IN_STEP: Cell<bool> = const { Cell::new(false) };
 }
 
+pub(super) type ClusterStep = fn(&mut StoredCluster, &Context) -> Result<(), Failure>;
+pub(super) type StateStep = fn(&Context) -> Result<(), Failure>;
+
+/// The lists of steps.
+#[derive(Clone, Copy)]
+pub struct Steps {
+    pub(super) of_clusters: &'static [ClusterStep],
+    pub(super) of_state: &'static [StateStep],
+}
+
 /// Excludes other converters until it is dropped.
 struct Exclusion {
     _folder: FileLock,
     _database: Option<HeldLease>,
 }
 
-pub(super) fn run_once(context: &Context) -> Result<(), Failure> {
+/// Converts all that needs it, once in each process. Creates no state. Fails while an earlier release uses the state.
+pub(crate) fn convert_state(context: &Context) -> Result<(), Failure> {
+    tables::convert(&context.paths)?;
+    tables::announce(&*context.reporter);
     if IS_IN_STEP.get() || DONE.lock().as_ref() == Some(&context.paths.state) {
         return Ok(());
     }
@@ -100,13 +113,13 @@ fn convert(name: &str, records: &Connection, context: &Context) -> Result<(), Fa
 
     IS_IN_STEP.set(true);
     let result =
-        if name == WHOLE_STATE { convert_state(records, context) } else { convert_cluster(name, records, context) };
+        if name == WHOLE_STATE { convert_documents(records, context) } else { convert_cluster(name, records, context) };
     IS_IN_STEP.set(false);
     result
 }
 
-fn convert_state(records: &Connection, context: &Context) -> Result<(), Failure> {
-    STATE_STEPS.iter().try_for_each(|step| step(context))?;
+fn convert_documents(records: &Connection, context: &Context) -> Result<(), Failure> {
+    context.registry.migrations.of_state.iter().try_for_each(|step| step(context))?;
     Ok(stored::unmark(records, WHOLE_STATE)?)
 }
 
@@ -115,7 +128,7 @@ fn convert_cluster(name: &str, records: &Connection, context: &Context) -> Resul
     let name: ClusterName = name.parse().map_err(anyhow::Error::from)?;
     let Some(former) = stored::read_cluster(records, &name)? else { return Ok(()) };
     let mut cluster = former.clone();
-    CLUSTER_STEPS.iter().try_for_each(|step| step(&mut cluster, context))?;
+    context.registry.migrations.of_clusters.iter().try_for_each(|step| step(&mut cluster, context))?;
     Ok(stored::write_converted(records, &former, &cluster)?)
 }
 

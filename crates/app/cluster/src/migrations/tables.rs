@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_app::paths::Paths;
+use muster_app::report::Reporter;
 use muster_sql::{CONTROL, Connection, LeaseEntry, Schema};
 use muster_stdx::{FileLock, LockMode};
 use muster_store::{CLUSTERS, DocumentStore, Documents, Durability, Revision, StoreError, StoredDocument, Write};
@@ -12,8 +13,8 @@ use muster_store_sql::migrations::{self as stored, WHOLE_STATE};
 use muster_store_sql::{DOCUMENTS, DOCUMENTS_FILE, RECORDS, SqlDocuments, held_leases};
 use parking_lot::Mutex;
 
+use super::state_files::failed;
 use super::{former_state, preview, reaper, state_files};
-use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::state::backend;
 use crate::state::holder::holder;
@@ -39,9 +40,9 @@ pub fn pending_backup(paths: &Paths) -> Result<Option<PathBuf>, StoreError> {
 }
 
 /// Tells the user if this process has converted the tables.
-pub fn announce(context: &Context) {
+pub fn announce(reporter: &dyn Reporter) {
     if let Some(backup) = UNANNOUNCED.lock().take() {
-        context.reporter.warning(&format!(
+        reporter.warning(&format!(
             "the state was converted, and earlier releases can no longer use it; the former state is kept in {}",
             backup.display()
         ));
@@ -179,10 +180,6 @@ pub(super) fn open(paths: &Paths, schema: &Schema) -> Result<Option<Connection>,
     }
     let file = if schema.lock == RECORDS.lock { paths.database() } else { paths.state.join(DOCUMENTS_FILE) };
     file.exists().then(|| Connection::open(&file, schema)).transpose()
-}
-
-pub(super) fn failed(source: io::Error) -> StoreError {
-    StoreError::Io { operation: "convert the files of an earlier release", source: source.into() }
 }
 
 struct Converting {

@@ -1,4 +1,4 @@
-//! Finds the files of a state folder that contain lasting state.
+//! Finds and removes the files of a state folder that contain lasting state.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -24,6 +24,9 @@ const EXTERNAL: [&str; 7] = [
 /// of a restored backup.
 pub(super) const HISTORY: &str = "database-history";
 pub(super) const HOME: &str = "home";
+
+/// How many times a folder is removed into which others may still write.
+const REMOVALS_MAX: u32 = 10;
 
 pub(super) fn external(state: &Path) -> io::Result<Vec<PathBuf>> {
     find(state, &EXTERNAL)
@@ -88,4 +91,17 @@ fn walk(state: &Path, path: PathBuf, pattern: &[&str], found: &mut Vec<PathBuf>)
 /// Whether this is the name of such a document, or the path of such a file in the state folder.
 pub(super) fn is_template_output(path: &str) -> bool {
     matches!(path.split('/').collect::<Vec<_>>()[..], [CLUSTERS, _, TEMPLATE_OUTPUTS])
+}
+
+/// Removes a folder with everything in it. A process that has just opened the cluster may write into it meanwhile, so this is
+/// repeated if something is left.
+pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
+    for _ in 1..REMOVALS_MAX {
+        match fs_err::remove_dir_all(folder) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            result => return result,
+        }
+    }
+    fs_err::remove_dir_all(folder)
 }

@@ -23,7 +23,7 @@ use super::{home, rollback};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::expiry::process as reaper;
-use crate::migrations::{self, steps, tables};
+use crate::migrations::{steps, tables};
 
 /// The statements that a file refuses while it is moved, also for processes that have it open.
 const FROZEN_RECORDS: [&str; 5] =
@@ -54,7 +54,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
     if !is_marked {
         // The configuration may name the database already, so the files are chosen here.
         backend::switch_to(paths, None);
-        migrations::run(context)?;
+        steps::convert_state(context)?;
     }
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let server = if is_marked { backend::join(paths, &configured)? } else { configured.connect(paths)? };
@@ -100,7 +100,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let source = connect(&server)?;
     if Moves::read(&source).map_err(failure)?.to.is_none() {
-        migrations::run(context)?;
+        steps::convert_state(context)?;
     }
     if lock(&source)?.to.as_ref() != Some(&folder) {
         server.require_present().map_err(failure)?;

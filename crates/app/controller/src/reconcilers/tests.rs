@@ -69,7 +69,8 @@ async fn an_error_in_one_reconciler_does_not_hold_up_another() {
     let lease = store.acquire(&cluster, &holder("test").unwrap(), 60_000).await.unwrap();
     let record = ClusterRecord::new(cluster, String::new(), "none".to_owned());
     store.put_cluster(&record, lease.generation).await.unwrap();
-    let registry = Registry { providers: |_| Ok(Vec::new()), formats: &[] };
+    let registry =
+        Registry { providers: |_| Ok(Vec::new()), formats: &[], migrations: muster_cluster::migrations::STEPS };
     let context = Context::new(registry, Arc::new(Printer::new(Format::Json)), None).unwrap();
     let (_writing, written) = watch::channel(());
     let clusters =

@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_api::AGENT_PORT;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::hosts_file::{self, FILE};
+use muster_cluster::hosts::hosts_file::{self, FILE};
 use muster_store::NodeRecord;
 use muster_types::ClusterName;
 use tokio::net::TcpStream;

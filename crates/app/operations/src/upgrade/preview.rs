@@ -52,7 +52,7 @@ impl Document for UpgradePreview {}
 
 /// Without a name, it covers all clusters.
 pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<UpgradePreview, Failure> {
-    let copy = ConvertedCopy::open(context)?;
+    let copy = ConvertedCopy::open(&context.paths)?;
     let mut preview = UpgradePreview {
         version: DOCUMENT_VERSION,
         program: VERSION,

@@ -16,7 +16,7 @@ use crate::file::installer::{self, ANSWERS, JOIN};
 use crate::file::settings::Settings;
 use crate::messages::{BOOT, BOOTSTRAP, BootDocument, HTTP_PORT, ORDER, ServedFile};
 use crate::metal::Metal;
-use crate::migrations;
+use crate::record::migrations;
 use crate::record::{Image, Progress, Record};
 
 /// After a power cut, a head resets a silent machine this often.

@@ -19,9 +19,9 @@ use crate::file::definition::{Definition, Mode, subnet_in};
 use crate::file::installer::Target;
 use crate::hardware::{Marks, rule};
 use crate::metal::Metal;
-use crate::migrations;
 use crate::network::has_agent;
 use crate::observe;
+use crate::record::migrations;
 use crate::record::{Progress, Record};
 
 /// A machine of the file, with its record. That of a new one belongs to the node that has had the machine until now.

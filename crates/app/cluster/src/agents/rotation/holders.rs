@@ -59,7 +59,7 @@ pub async fn list(opened: &Opened) -> Result<Vec<Holder>, Failure> {
 pub(crate) fn note_user(cluster: &ClusterName, context: &Context) {
     let note = || {
         let Some(user) = user(context) else { return Ok(()) };
-        crate::migrations::run(context)?;
+        crate::migrations::steps::convert_state(context)?;
         let pki = context.pki(cluster);
         let newest = *Authority::accepted_keys(&pki)?.end();
         let stored: Stored = pki.json(NAME)?.unwrap_or_default();

@@ -1,5 +1,7 @@
 //! The lasting record of each machine. BMCs keep no tags, so the records are the list of machines.
 
+pub(crate) mod migrations;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};

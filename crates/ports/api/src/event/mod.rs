@@ -1,5 +1,7 @@
 //! Events of a run: the lines of `--jsonl`, and the rows of the event log.
 
+mod migrations;
+
 use muster_types::{ClusterName, MachineId, NodeName, Phase, RunId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -155,6 +157,6 @@ impl EventBody {
     /// The process of an event `ordered`.
     pub fn ordering_process(&self) -> Option<OrderingProcess> {
         let Self::Ordered { by, process, .. } = self else { return None };
-        process.clone().or_else(|| crate::migrations::ordering_process(by))
+        process.clone().or_else(|| migrations::ordering_process(by))
     }
 }

@@ -1,5 +1,7 @@
 //! Builds images with the agent and with packages, on a temporary instance.
 
+mod migrations;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -55,7 +57,7 @@ impl Ec2ImageBuilder {
 
     fn open(&self, scope: &str, settings: Option<&Tree>) -> Result<(Ec2Provider, Arc<SshAccess>)> {
         let documents = self.documents.at(scope);
-        crate::migrations::import_scope(&self.folder().join(scope), &documents)?;
+        migrations::import_scope(&self.folder().join(scope), &documents)?;
         let context = OpenContext {
             scope: scope.to_owned(),
             documents,
