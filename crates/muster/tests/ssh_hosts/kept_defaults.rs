@@ -49,7 +49,7 @@ fn kept(lab: &Lab) -> Value {
 fn a_value_stands_until_the_file_names_another_and_returns_with_its_version() {
     let lab = older_cluster();
     assert_eq!(kept(&lab), json!({ "app/mode": "old" }));
-    assert_says(&lab.muster("render").success(), &["kept-defaults.json"]);
+    assert_says(&lab.muster("file render").success(), &["kept-defaults.json"]);
     lab.muster("plan --saved --detailed-exitcode").success();
 
     // An edit that is reverted ends nothing.

@@ -235,8 +235,10 @@ fn check_contents(place: &mut UpgradeSetup) -> Result<()> {
     ensure!(history["current"] == 1, "the saved file is no version: {history:#}");
     let operators = place.today(&["operator", "ls"])?;
     ensure!(operators.to_string().contains("ada"), "the operator is lost: {operators:#}");
+    // Version 0.1 has logged only runs.
+    let logged = if place.released_version.starts_with("0.1.") { "muster up" } else { "echo kept" };
     let audit = place.today(&["audit", place::CLUSTER])?;
-    ensure!(audit.to_string().contains("echo kept"), "the first command is not in the audit log: {audit:#}");
+    ensure!(audit.to_string().contains(logged), "`{logged}` is not in the audit log: {audit:#}");
     Ok(())
 }
 

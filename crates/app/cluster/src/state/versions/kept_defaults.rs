@@ -12,7 +12,7 @@ pub(crate) fn of_cluster(cluster: &ClusterName, context: &Context) -> Result<Kep
     if !context.has_state() {
         return Ok(KeptDefaults::new());
     }
-    crate::migrations::run(context)?;
+    crate::migrations::steps::convert_state(context)?;
     let documents = context.documents_of(cluster);
     let current = current::read(&documents)?;
     let mut kept = current.map(|current| current.bundle.kept_defaults()).transpose()?.unwrap_or_default();
