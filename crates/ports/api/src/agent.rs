@@ -124,6 +124,20 @@ pub struct NodeFacts {
     /// The device file of each GPU of NVIDIA or AMD that has a driver.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gpus: Vec<String>,
+    /// The format of the steps in its configuration; always 2.
+    #[serde(skip_deserializing)]
+    pub steps_version: StepsFormat,
+}
+
+// The published schema of the API requires this number, although nothing in Muster depends on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(transparent)]
+pub struct StepsFormat(u32);
+
+impl Default for StepsFormat {
+    fn default() -> Self {
+        Self(2)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
