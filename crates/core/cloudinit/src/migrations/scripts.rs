@@ -1,8 +1,6 @@
 //! Converts a document in which generated scripts install software and start units, as agents before 0.5 got it, into
 //! one with typed steps. Agents of 0.5 kept such a document until its next edit.
 
-use std::collections::BTreeMap;
-
 use muster_doc::{Key, Node, SourceMap, Span, Tree, emit, parse};
 
 use super::SETUP_SCRIPTS;
@@ -75,14 +73,11 @@ fn is_script(path: &str) -> bool {
 }
 
 fn scripts_of(document: &CloudConfig, span: Span) -> Vec<Script<'_>> {
-    // The ids of the typed steps, by the paths of their scripts.
-    let mut ids = BTreeMap::new();
     let mut scripts = Vec::new();
     for original in &document.steps {
         let StepKind::Reload(reload) = &original.kind else { continue };
-        let Some(entry) = entry(document, reload, &ids, span) else { continue };
+        let Some(entry) = entry(document, reload, &scripts, span) else { continue };
         let Some(step) = read_step(&entry) else { continue };
-        ids.insert(reload.text.clone(), step.id.clone());
         scripts.push(Script { reload: &original.id, path: &reload.text, entry, step });
     }
     scripts
@@ -141,7 +136,7 @@ fn child<'t>(tree: &'t mut Tree, key: &str) -> Option<&'t mut Node> {
 }
 
 /// The entry of `muster.steps` for a reload that runs a generated script.
-fn entry(document: &CloudConfig, reload: &Reload, ids: &BTreeMap<String, StepId>, span: Span) -> Option<Tree> {
+fn entry(document: &CloudConfig, reload: &Reload, earlier: &[Script<'_>], span: Span) -> Option<Tree> {
     let path = Some(&reload.text).filter(|path| is_script(path))?;
     let StepKind::File(file) = &document.step(&format!("write_files[{path}]"))?.kind else { return None };
     let script = std::str::from_utf8(&file.content).ok()?;
@@ -156,7 +151,8 @@ fn entry(document: &CloudConfig, reload: &Reload, ids: &BTreeMap<String, StepId>
     let mut keys = match kind {
         "units" => {
             let files = reload.files.iter().filter(|path| !is_script(path)).map(|path| text(path));
-            let software = reload.files.iter().filter_map(|path| ids.get(path)).map(|id| text(id.as_str()));
+            let watched = earlier.iter().filter(|script| reload.files.contains(script.path));
+            let software = watched.map(|script| text(script.step.id.as_str()));
             let on_change = if script.contains("\naction=reload-or-restart\n") { "reload" } else { "restart" };
             vec![
                 ("name", text(&crate::full_unit_name(name))),

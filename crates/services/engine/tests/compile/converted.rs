@@ -42,10 +42,7 @@ fn a_converted_document_has_the_steps_of_today_and_keeps_its_hash() {
     assert!(convert(&conversion.document).is_none());
 
     let converted = parse_document(&conversion.document).unwrap();
-    let hashes = |document: &CloudConfig| -> Vec<_> {
-        document.steps.iter().map(|step| format!("{} {}", step.id, step.hash)).collect()
-    };
-    assert_eq!(hashes(&converted), hashes(&render(1)));
+    assert_eq!(converted.steps, render(1).steps);
 
     let Change::Converge(steps) = diff(&converted, &render(2)) else { panic!("no edit") };
     let steps: Vec<String> = steps.iter().map(ToString::to_string).collect();
