@@ -209,7 +209,7 @@ fn write_identity(layout: &Layout, routes: bool) -> io::Result<()> {
         start_ticks: process::start_ticks(pid)?,
         boot_id: process::boot_id()?,
         routes,
-        program: crate::upgrade::Program::this(),
+        program: crate::protocol::Program::this(),
     };
     record::write_json(&layout.identity(), &identity)
 }

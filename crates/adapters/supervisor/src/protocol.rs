@@ -5,8 +5,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use muster_provider::{HostFolder, Machine, MachineRequest, Publication, Size, SnapshotAction, Tags};
+use muster_types::upgrade::RELEASE;
 use muster_types::{ByteSize, ClientToken, MachineId, NodeName, Redacted};
 use serde::{Deserialize, Serialize};
+
+/// Raise it with each change of a request, or of what a machine starts with, that the other side would misread.
+const PROTOCOL: u32 = 1;
 
 /// Each kind of machine belongs to one provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,5 +165,26 @@ pub struct Identity {
     #[serde(default)]
     pub routes: bool,
     #[serde(flatten)]
-    pub(crate) program: crate::upgrade::Program,
+    pub(crate) program: Program,
+}
+
+/// What a supervisor records about its own program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Program {
+    #[serde(default)]
+    pub(crate) release: String,
+    protocol: Option<u32>,
+    /// Stands for protocol 1 in records without a number.
+    #[serde(default, skip_serializing)]
+    disks: bool,
+}
+
+impl Program {
+    pub(crate) fn this() -> Self {
+        Self { release: RELEASE.to_owned(), protocol: Some(PROTOCOL), disks: false }
+    }
+
+    pub(crate) fn speaks_protocol(&self) -> bool {
+        self.protocol.unwrap_or(self.disks.into()) == PROTOCOL
+    }
 }

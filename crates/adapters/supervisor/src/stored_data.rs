@@ -7,7 +7,6 @@ use crate::layout::Layout;
 use crate::network::uplink::Changes;
 use crate::protocol::Identity;
 use crate::record::{self, Record};
-use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};

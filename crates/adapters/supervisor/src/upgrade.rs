@@ -4,37 +4,12 @@ use std::io;
 use std::path::Path;
 
 use muster_provider::{MachineState, Supervised};
-use muster_types::upgrade::{RELEASE, is_older};
+use muster_types::upgrade::is_older;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde::{Deserialize, Serialize};
 
 use crate::protocol::{Identity, Reply, Request};
 use crate::{Client, running, wire};
-
-/// Raise it with each change of a request, or of what a machine starts with, that the other side would misread.
-const PROTOCOL: u32 = 1;
-
-/// What a supervisor records about its own program.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Program {
-    #[serde(default)]
-    release: String,
-    protocol: Option<u32>,
-    /// Stands for protocol 1 in records without a number.
-    #[serde(default, skip_serializing)]
-    disks: bool,
-}
-
-impl Program {
-    pub(crate) fn this() -> Self {
-        Self { release: RELEASE.to_owned(), protocol: Some(PROTOCOL), disks: false }
-    }
-
-    fn speaks_protocol(&self) -> bool {
-        self.protocol.unwrap_or(self.disks.into()) == PROTOCOL
-    }
-}
 
 impl Supervised for Client {
     fn needs_new_supervisor(&self) -> bool {

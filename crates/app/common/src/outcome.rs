@@ -31,7 +31,7 @@ pub struct AppliedVersion {
     pub current: u64,
 }
 
-/// How the run of a version has ended. `unknown`: it was adopted, or applied before 0.4. `unfinished`: the run is in
+/// How the run of a version has ended. `unknown`: it was adopted, or its result was not recorded. `unfinished`: the run is in
 /// progress or was interrupted. `partial`: it was meant for some nodes only. `reverted`: its rollout has stopped, and the
 /// changed nodes are restored. `stopped`: the same, but not all are restored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -11,8 +11,6 @@ use crate::{Followed, Step, StepId, StepKind, keys, migrations, read};
 
 /// Maximum number of steps in a document.
 pub const STEPS_MAX: usize = 2_000;
-/// The value of `muster.version`, which a document has together with the list `muster.steps`.
-pub const STEPS_VERSION: u32 = 2;
 
 /// The steps of a cloud-config, in execution order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -7,6 +7,7 @@ pub mod certificates;
 mod change_rules;
 pub mod check_text;
 mod condition;
+mod configuration;
 mod controller;
 mod event;
 mod frame;
@@ -14,13 +15,11 @@ mod kept;
 pub mod lineage;
 pub mod machine;
 mod membership;
-mod preview;
 mod revocation;
 pub mod rotation;
 mod route;
 pub mod sentences;
 mod status;
-mod trial;
 pub mod upgrade;
 
 pub use agent::{
@@ -32,6 +31,13 @@ pub use agent::{
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
 pub use condition::{Condition, HealthState};
+pub use configuration::preview::{
+    ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,
+    PREVIEW, Preview, PreviewRequest, StepRefusal,
+};
+pub use configuration::trial::{
+    TOUCHED_UNITS, TRIAL, TouchedUnit, TouchedUnits, TrialOrder, TrialRequest, TrialStage, TrialTerms,
+};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
@@ -44,11 +50,6 @@ pub use membership::{
     KeysRequest, MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, QueryEvent,
     SuspicionReport, TagsRequest, View,
 };
-pub use preview::{
-    ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,
-    PREVIEW, Preview, PreviewRequest, StepRefusal,
-};
 pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus, WorkerState};
-pub use trial::{TOUCHED_UNITS, TRIAL, TouchedUnit, TouchedUnits, TrialOrder, TrialRequest, TrialStage, TrialTerms};

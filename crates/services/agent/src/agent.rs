@@ -17,9 +17,9 @@ use crate::resources::facts::Facts;
 use crate::resources::idle::Usage;
 use crate::resources::memory_kills::{self, MemoryKills};
 use crate::resources::{boot, load, machine, reboot, warnings};
+use crate::routes::status::Status;
 use crate::serve::Service;
-use crate::status::Status;
-use crate::{AgentConfig, AgentError, apply, checks, exec, membership, routes, serve, services, status, worker};
+use crate::{AgentConfig, AgentError, apply, checks, exec, membership, routes, serve, services, worker};
 
 /// An agent that is set up and listening, but does not answer requests yet.
 pub struct Agent {
@@ -31,7 +31,7 @@ pub struct Agent {
 
 /// Adds the parts of the agent: each adds its routes, its fields of the status and its background tasks here.
 fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>, has_gossip: bool) -> Result<(), AgentError> {
-    status::add(parts);
+    routes::status::add(parts);
     load::add(parts);
     memory_kills::add(parts);
     reboot::add(parts);

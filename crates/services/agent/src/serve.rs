@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
 use crate::routes::revocable::{Revocable, own_certificate};
-use crate::status::Status;
+use crate::routes::status::Status;
 
 /// Headers are small, and bodies are read in parts.
 const BUFFER_BYTES_MAX: usize = 32 * 1024;

@@ -33,7 +33,7 @@ use crate::apply::Applier;
 use crate::exec::{Account, Process, exit_code};
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 use crate::routes::request::{generation, switched, upgrade};
 
 /// The running program itself, even if its file has been replaced since.

@@ -133,8 +133,8 @@ fn a_newer_version_is_refused() {
     drop(place.open());
     Connection::open(place.path()).unwrap().pragma_update(None, "user_version", 7).unwrap();
     let (error, reported) = refusal(&place.path());
-    assert!(matches!(error, StoreError::Newer { found: 7, known: 4, .. }), "{error:?}");
-    assert!(reported.contains("newer version (7; this one knows 4)"), "{reported}");
+    assert!(matches!(error, StoreError::Newer { found: 7, known: 5, .. }), "{error:?}");
+    assert!(reported.contains("newer version (7; this one knows 5)"), "{reported}");
 }
 
 #[test]

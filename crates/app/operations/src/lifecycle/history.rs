@@ -43,7 +43,7 @@ pub struct VersionList {
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ListedVersion {
     pub number: u64,
-    /// Null, like `at`, if a program before 0.4 has applied it.
+    /// Null, like `at`, if it was not recorded.
     pub author: Option<String>,
     pub at: Option<Timestamp>,
     /// The commit of Git that was checked out. The files may have had further edits.

@@ -8,12 +8,15 @@ use muster_doc::{Tree, suggest};
 use super::files;
 use super::plain_path;
 use super::script_keys::{timeout, undo};
+use crate::StepKind;
 use crate::access::lists_rights;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
 use crate::kinds::Listed;
 use crate::kinds::file::Owner;
-use crate::{STEPS_VERSION, StepKind};
+
+/// The value of `muster.version`, which a document has together with the list `muster.steps`.
+pub const STEPS_VERSION: u32 = 2;
 
 /// An entry of the list, with the keys that several kinds have.
 pub(crate) struct ListEntry<'a> {

@@ -52,7 +52,8 @@ fn names_release(line: &str) -> bool {
     let is_release = |text: &str| {
         let length = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len());
         let (number, rest) = text.split_at(length);
-        let has_unit = rest.split_whitespace().next().is_some_and(|word| word.len() == 1 && word.ends_with(['s', '%']));
+        let has_unit =
+            rest.split_whitespace().next().is_some_and(|word| matches!(word.trim_end_matches(['.', ',']), "s" | "%"));
         let parts: Vec<&str> = number.trim_end_matches('.').split('.').collect();
         !has_unit && matches!(parts[..], ["0", minor] | ["0", minor, "0"] if minor.len() == 1)
     };

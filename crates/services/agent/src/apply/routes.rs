@@ -27,7 +27,7 @@ use super::{Applier, ApplierConfig, ApplyError, ApplyRefusal};
 use crate::AgentError;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::{Payload, Refusal, lines};
+use crate::routes::reply::{Payload, Refusal, lines};
 
 /// JSON escapes line breaks and quotes with two bytes each.
 const CONFIG_BYTES_MAX: usize = DOCUMENT_BYTES_MAX * 2;

@@ -29,7 +29,7 @@ use store::StoreError;
 
 use crate::apply::{Applier, run_briefly};
 use crate::parts::{Parts, When};
-use crate::reply::{Payload, Refusal};
+use crate::routes::reply::{Payload, Refusal};
 use crate::routes::request::generation;
 
 const ORDER_BYTES_MAX: usize = 16 << 20;

@@ -13,7 +13,7 @@ use super::LastHealth;
 use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::{Payload, Refusal, lines};
+use crate::routes::reply::{Payload, Refusal, lines};
 use crate::routes::request::generation;
 use crate::serve::Caller;
 

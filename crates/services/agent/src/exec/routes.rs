@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 use crate::routes::request::{generation, switched, upgrade};
 
 const PROTOCOL: &str = "muster-exec";

@@ -21,9 +21,9 @@ use super::metrics::CONTENT_TYPE;
 use super::{Member, Membership, MembershipError};
 use crate::apply::Applier;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::{Payload, Refusal, lines};
+use crate::routes::reply::{Payload, Refusal, lines};
+use crate::routes::status::Status;
 use crate::serve::Caller;
-use crate::status::Status;
 
 /// Size limit for a few keys, tags and addresses, or for a signed command.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;

@@ -10,7 +10,7 @@ use muster_pki::Peer;
 use muster_types::{ClusterName, Timestamp};
 
 use crate::node::Node;
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 use crate::serve::Caller;
 
 /// Admits operators of this cluster. A node's certificate proves its identity but never authorises a request: a single

@@ -14,7 +14,7 @@ use muster_types::Timestamp;
 use crate::identity::{Identity, IdentityError};
 use crate::node::Node;
 use crate::parts::{Parts, When};
-use crate::reply::{Payload, Refusal};
+use crate::routes::reply::{Payload, Refusal};
 use crate::serve::Caller;
 
 /// Size limit for a token and a certificate.

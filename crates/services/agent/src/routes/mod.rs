@@ -2,8 +2,10 @@
 
 mod auth;
 pub(crate) mod identity;
+pub(crate) mod reply;
 pub(crate) mod request;
 pub(crate) mod revocable;
+pub(crate) mod status;
 
 use std::sync::Arc;
 
@@ -14,8 +16,8 @@ use muster_api::upgrade::path_of;
 
 use crate::node::Node;
 use crate::parts::{Route, When};
-use crate::reply::Refusal;
-use crate::status::Status;
+use crate::routes::reply::Refusal;
+use crate::routes::status::Status;
 
 /// All handlers find the node and its status in the extensions of a request.
 pub(crate) fn router(routes: Vec<Route>, node: &Arc<Node>, status: &Arc<Status>) -> Router {

@@ -7,7 +7,7 @@ use hyper::upgrade::OnUpgrade;
 use muster_api::GENERATION_HEADER;
 use muster_types::Generation;
 
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 
 /// The generation that the caller refers to; a command without a lease may send none.
 pub(crate) fn generation(headers: &HeaderMap) -> Result<Option<Generation>, Refusal> {

@@ -41,7 +41,7 @@ pub use watchdog::run_watchdog;
 use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, When};
-use crate::reply::{Payload, Refusal};
+use crate::routes::reply::{Payload, Refusal};
 
 /// The limit for a signed catalog, and for any message between nodes.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;

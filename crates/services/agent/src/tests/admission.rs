@@ -77,7 +77,7 @@ async fn before_enrolment_only_two_routes_answer() {
     let running = world.start();
     let mut raw = Raw::connect(running.address, Some(&world.operator())).await;
     for route in &running.routes {
-        let (status, body) = raw.ask_bytes(&route.method, route.path, Bytes::new()).await.unwrap();
+        let (status, body) = raw.ask_bytes(&route.method, &path_of(route.path), Bytes::new()).await.unwrap();
         let refused = body["code"] == "not_enrolled" && status == StatusCode::CONFLICT;
         assert_eq!(refused, route.when == When::Enrolled, "{} {}: {status}", route.method, route.path);
     }

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Running, World};
 use crate::Agent;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::Payload;
+use crate::routes::reply::Payload;
 
 const NAME: &str = "example";
 /// Shared by the agent and its clients.

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{PROGRAM, failed};
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 
 const DOWNLOADS_MAX: usize = 8;
 const REQUEST_BYTES_MAX: u64 = 8 << 10;

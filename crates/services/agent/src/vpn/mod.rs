@@ -28,8 +28,8 @@ use tokio::time::Instant;
 use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::reply::{Payload, Refusal};
 use crate::resources::addresses::interfaces;
+use crate::routes::reply::{Payload, Refusal};
 use crate::routes::request::generation;
 
 /// The running program itself, even if its file has been replaced since.

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Vpn;
-use crate::reply::Refusal;
+use crate::routes::reply::Refusal;
 use crate::routes::request::{switched, upgrade};
 
 pub(super) const PATH: &str = "/v1/vpn/relay";

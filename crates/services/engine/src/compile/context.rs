@@ -18,8 +18,8 @@ use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
 use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName, natural_order};
 use parking_lot::Mutex;
 
+use super::desired::ids::node_id;
 use super::from_recipe::label::label;
-use super::ids::node_id;
 use super::load::HostValues;
 use super::render::derived::use_secret;
 use super::render::variables::LateVariables;

@@ -359,7 +359,7 @@ async fn operate(
             NodeOperation::Resume => undrain(node).await,
             NodeOperation::Stop => power_off(node, state, stop).await,
             NodeOperation::Reboot => reboot(node).await,
-            NodeOperation::Upgrade => Box::pin(upgrade::node::upgrade(node)).await,
+            NodeOperation::Upgrade => Box::pin(upgrade::operation::upgrade(node)).await,
             NodeOperation::Update => Box::pin(update(node)).await,
             NodeOperation::RebootWhenIdle => Box::pin(update::defer(node, Reason::Reboot)).await,
             NodeOperation::UpdateWhenIdle => Box::pin(update::defer(node, Reason::Update)).await,

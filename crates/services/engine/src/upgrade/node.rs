@@ -12,31 +12,10 @@ use tokio::time::{Instant, timeout};
 use crate::agents::output::output;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
-use crate::run::node_operations::reboot_and_check_if;
 
 const FUNCTIONS: &str = include_str!("node.sh");
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const TRY_AGAIN: &str = "remove the cause, and run `muster up` again; `--limit` can leave the node out";
-
-/// The health checks of a node do not decide about an agent that is replaced in place: they test software that keeps running.
-pub(crate) async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
-    let Some(status) = status(node).await else {
-        return Err(Fault::new("its agent does not answer", "`muster status` shows why").into());
-    };
-    if !status.needs_upgrade() {
-        record_release(node, &status);
-        return Ok(node.save().await?);
-    }
-    if let Some(machine) = machine_with_agent_update(node) {
-        return in_place(node, &machine).await.map(drop);
-    }
-
-    // A node that fails already must not hold up the run that is to repair it.
-    let was_healthy = node.record.phase == Phase::Ready && status.health.is_none_or(|health| health.failing.is_empty());
-    node.record.is_upgrading = true;
-    node.save().await?;
-    reboot_and_check_if(node, was_healthy).await
-}
 
 /// Returns the status of an agent that speaks this program's protocol. A node that has returned with an older agent is upgraded.
 pub(crate) async fn require_protocol(node: &mut NodeRun<'_>, status: StatusReply) -> Result<StatusReply, Stop> {
@@ -58,13 +37,13 @@ pub(crate) async fn require_protocol(node: &mut NodeRun<'_>, status: StatusReply
 }
 
 /// The node's machine, if its agent can be replaced while the machine keeps running.
-fn machine_with_agent_update(node: &NodeRun<'_>) -> Option<MachineId> {
+pub(super) fn machine_with_agent_update(node: &NodeRun<'_>) -> Option<MachineId> {
     let machine = node.machine.as_ref().map(|machine| &machine.id).or(node.record.machine.as_ref())?;
     node.run.config.providers.of(machine).capabilities().agent_update.map(|_| machine.clone())
 }
 
 /// Replaces the running agent by this program, and returns the status of the new one.
-async fn in_place(node: &mut NodeRun<'_>, machine: &MachineId) -> Result<StatusReply, Stop> {
+pub(super) async fn in_place(node: &mut NodeRun<'_>, machine: &MachineId) -> Result<StatusReply, Stop> {
     node.run.emitter.phase(node.name(), Phase::Joining, &format!("the upgrade of its agent to {RELEASE}"), "").await;
     node.record.is_upgrading = true;
     node.save().await?;
@@ -105,7 +84,7 @@ pub(crate) async fn status(node: &NodeRun<'_>) -> Option<StatusReply> {
     timeout(node.run.config.limits.ask, node.link().ok()?.status()).await.ok()?.ok()
 }
 
-fn record_release(node: &mut NodeRun<'_>, status: &StatusReply) {
+pub(super) fn record_release(node: &mut NodeRun<'_>, status: &StatusReply) {
     node.record.agent_release = Some(status.version.clone());
     node.record.is_upgrading = false;
 }

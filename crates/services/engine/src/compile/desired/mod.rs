@@ -1,5 +1,6 @@
 //! Computes the desired nodes of a cluster file.
 
+pub(super) mod ids;
 pub(super) mod machine_hash;
 pub(super) mod ports;
 pub(super) mod volumes;

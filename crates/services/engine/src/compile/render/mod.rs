@@ -34,10 +34,10 @@ use muster_types::NodeName;
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
+use super::desired::ids::cluster_id;
 use super::desired::volumes;
 use super::from_recipe::named_values::NamedValues;
 use super::group::{Group, Part, PreparedRecipe};
-use super::ids::cluster_id;
 use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge};
 
 /// The configuration of one node before it is serialised.

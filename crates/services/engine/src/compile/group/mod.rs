@@ -1,5 +1,7 @@
 //! Prepares a group: its placement, and the parts of its cloud-config with parsed templates.
 
+mod work;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use muster_recipe::{HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, GroupSpec, HostSpec};
 use muster_types::NodeName;
 
+use super::RecipeSettings;
 use super::context::{Listening, Origin};
 use super::from_recipe::list::RoleNeed;
 use super::from_recipe::named_values::{Conditions, Entries};
@@ -27,7 +30,6 @@ use super::load::Loader;
 use super::load::neighbours::BesideFile;
 use super::load::{HostValues, InventoryHosts};
 use super::render::variables::{self, LateVariables};
-use super::{RecipeSettings, work};
 use crate::compile::placement::Placement;
 
 /// A prepared group.

@@ -1,5 +1,7 @@
 //! Defines the configuration of an engine.
 
+pub(crate) mod limits;
+
 use std::sync::Arc;
 use std::time::Duration;
 
