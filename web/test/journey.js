@@ -66,7 +66,7 @@ async function runCommandByKeyboard({ page, dialog }) {
   await press(dialog, "Copy");
   await see(dialog, "Copied");
   const copied = await page.evaluate(() => navigator.clipboard.readText());
-  assert.equal(copied, "muster exec -n -c studio '*' -- sh -c 'echo $(hostname) says $((6*7))'");
+  assert.equal(copied, "muster exec --no-stdin -c studio '*' -- sh -c 'echo $(hostname) says $((6*7))'");
   await finish(dialog);
 }
 

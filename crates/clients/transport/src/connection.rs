@@ -155,7 +155,8 @@ impl Call {
             message: format!("it responded with {status}"),
             hint: String::new(),
         });
-        if status == StatusCode::NOT_FOUND && self.path.starts_with(&upgrade::path_of("/")) {
+        // An agent that knows no protocol numbers answers as for any unknown route.
+        if error.code == "not_found" && self.path.starts_with(&upgrade::path_of("/")) {
             error = ApiError::other_protocol();
         }
         Err(TransportError::Refused { node: node.clone(), operation, status: status.as_u16(), error })

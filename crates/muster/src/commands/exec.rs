@@ -55,7 +55,7 @@ pub(crate) struct Args {
     #[arg(required = true, last = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,
     /// Do not pass standard input to the command
-    #[arg(long)]
+    #[arg(long, short = 'n')]
     no_stdin: bool,
     /// Stop the command after this time
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]

@@ -131,7 +131,7 @@ fn objects_keep_their_metadata_and_their_names() {
         muster data rm -r --yes $URL/set; exits 1 muster data ls $URL/set
         touch -d '2017-01-02 03:04:05.6' logo.svg; muster copy logo.svg $URL/; muster copy $URL/logo.svg back
         exits 0 s3 lab/logo.svg -I; says image/svg; same "$(stat -c %y logo.svg)" "$(stat -c %y back)"
-        exits 1 muster copy -n logo.svg $URL-none/; says 'no bucket'
+        exits 1 muster copy --dry-run logo.svg $URL-none/; says 'no bucket'
         s3 'lab/log?uploads=' -X POST; head -c 9M /dev/urandom >log; while sleep 0.01; do echo line; done >>log & trap "kill $!" EXIT
         muster copy log $URL/; muster copy $URL/log start; cmp -n $(stat -c %s start) log start"#;
     let server = StorageServer::swift();

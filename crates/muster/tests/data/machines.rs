@@ -9,7 +9,7 @@ const RULES: &str = r#"
 mkdir -p app/{hollow,in}; chmod 710 app/in; echo text >app/a; ln app/a app/in/b; ln -s /etc/hostname app/link
 echo odd >app/$'caf\xe9\n'; truncate -s 9M app/sparse; mkfifo app/pipe; find app ! -type l -exec touch -d 2018-05-06 {} +
 list() { (cd $1; find . ! -type p \( -type l -printf '%p %l\n' -o -printf '%p %m %n %TF\n' \) | sort); }
-exits 0 copy -n app $AT/app; says 'copy .*app/in/b'; there '! test -e app'
+exits 0 copy --dry-run app $AT/app; says 'copy .*app/in/b'; there '! test -e app'
 exits 0 copy app $AT/app; says 'skipped: .*pipe'; says 'goes into .*/app$'
 there 'test app/a -ef app/in/b && test $(stat -c %b app/sparse) -lt 1000'
 copy --bwlimit 1G $AT/app back; same "$(list app)" "$(list back)"; cmp app/sparse back/sparse
@@ -17,7 +17,7 @@ exits 0 copy $AT/app back; says '4 unchanged'
 
 # From the machine: a link as the target, an excluded first name, a pipe, and a file of the kernel.
 mkdir real; ln -s real linked; touch real/extra real/pipe; there 'mkfifo app/pipe; rm app/sparse'; rm app/sparse
-exits 0 copy -n --delete $AT/app linked; says 'delete .*extra'; test -e real/extra
+exits 0 copy --dry-run --delete $AT/app linked; says 'delete .*extra'; test -e real/extra
 copy --delete --exclude /a $AT/app linked; same text "$(cat real/in/b)"; test ! -e real/extra -a ! -e real/a -a -f real/pipe
 copy ${AT%%:*}:/proc/version version; grep -q Linux version
 copy /proc/version $AT/; there 'grep -q Linux version'

@@ -104,7 +104,7 @@ fn files_go_from_a_url_to_nodes_and_back() {
     lab.shell(&format!("muster exec n-1 -- ln -s /etc/hostname /srv/name; muster copy n-1:/srv {url}/srv"));
     assert_eq!(lab.shell(&format!("muster data cat {url}/srv/name")), "n-1\n");
     let downloads = |flags| lab.json(&format!("copy {flags} {url}/srv *:/srv/mirror"))["storage"]["files"].take();
-    assert_eq!(["-n", "--delete", "--delete"].map(downloads), [0, 2, 0]);
+    assert_eq!(["--dry-run", "--delete", "--delete"].map(downloads), [0, 2, 0]);
     lab.shell("muster exec n-2 -- rm /srv/mirror/name");
     assert_eq!(downloads("--parallel=1"), 1);
 }

@@ -36,7 +36,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
     let differences = lab.muster(&format!("data check tree {url}/tree")).exits(1).stdout;
     assert_eq!(differences, "different -n\nextra     empty\nmissing   new.o\nextra     sub/large\n");
     let mirror = format!("--delete --exclude *.o --exclude /empty tree {url}/tree");
-    let planned = lab.muster(&format!("copy -n {mirror}")).success();
+    let planned = lab.muster(&format!("copy --dry-run {mirror}")).success();
     assert_says(&planned, &format!("copy   {url}/tree/-n\n"));
     assert_says(&planned, &format!("delete {url}/tree/sub/large\n"));
     assert_eq!(copy(&mirror)[..2], [1, 4]);

@@ -16,11 +16,15 @@ fn today() -> PathBuf {
 /// Creates the cluster with an older program.
 fn create(sandbox: &Sandbox, older: &Path) {
     sandbox.write("cluster.yaml", FILE);
+    run(sandbox, older, &["up"]).success();
+}
+
+fn run(sandbox: &Sandbox, program: &Path, arguments: &[&str]) -> Output {
     let like = sandbox.command::<&str>(&[]);
-    let mut command = Command::new(older);
-    command.arg("up").current_dir(sandbox.work()).env_clear();
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir(sandbox.work()).env_clear();
     command.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    Running::start(command).wait().success();
+    Running::start(command).wait()
 }
 
 fn upgraded(sandbox: &Sandbox) -> Vec<bool> {
@@ -104,4 +108,56 @@ fn a_node_whose_new_agent_fails_runs_its_former_one() {
     sandbox.muster(&["up", "--yes"]).success();
     assert_eq!(upgraded(&sandbox), [true, true]);
     assert_has_its_data(&sandbox);
+}
+
+#[test]
+fn a_stopped_node_whose_new_agent_fails_is_not_replaced() {
+    require_nodes();
+    let folder = tempfile::tempdir().unwrap();
+    let (sandbox, older) = (Sandbox::new(today()), install_older(&today(), folder.path()));
+    sandbox.write("cluster.yaml", "cluster: demo\ngroups: { web: { count: 1, on_failure: replace } }\n");
+    run(&sandbox, &older, &["up"]).success();
+    run(&sandbox, &older, &["exec", "web-1", "--", "sh", "-c", "echo damaged >/var/lib/muster/migrated"]).success();
+    run(&sandbox, &older, &["stop", "--yes"]).success();
+    let machine = || sandbox.muster(&["status", "--json"]).json()["nodes"][0]["id"].clone();
+    let before = machine();
+
+    for _ in 0..2 {
+        let failed = sandbox.muster(&["up", "--yes"]);
+        assert!(failed.code != 0 && !failed.stderr.contains("replace:"), "{failed}");
+    }
+    assert_eq!(machine(), before);
+}
+
+#[test]
+fn a_node_that_a_stopped_rollout_has_added_is_upgraded_and_a_killed_upgrade_is_completed() {
+    require_nodes();
+    let folder = tempfile::tempdir().unwrap();
+    let program = install_older(&today(), folder.path());
+    let sandbox = Sandbox::new(&program);
+    let describe = |check: &str, more: &str| {
+        let web = format!(
+            "count: 1, rollout: true, files: {{ /etc/a: '{check}' }}, health: {{ commands: ['sh /etc/a'], timeout: 1s }}"
+        );
+        sandbox.write("cluster.yaml", &format!("cluster: demo\ngroups: {{ web: {{ {web} }}, {more} }}\n"));
+    };
+    describe("true", "");
+    sandbox.muster(&["up"]).success();
+    describe("false", "more: { count: 1 }");
+    assert_ne!(sandbox.muster(&["up", "--yes"]).code, 0);
+
+    replace_program(&today(), &program);
+    describe("true", "more: { count: 1 }");
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(upgraded(&sandbox), [true, true]);
+
+    // As after a command that was killed when the new agent had started.
+    let mark = "UPDATE node SET record = json_set(record, '$.is_upgrading', json('true'))";
+    rusqlite::Connection::open(sandbox.state().join("muster.db")).unwrap().execute(mark, ()).unwrap();
+    assert_prints(&sandbox.muster(&["status"]), "has not succeeded");
+    sandbox.muster(&["up"]).success();
+    assert!(!sandbox.muster(&["status"]).stdout.contains("has not succeeded"));
+
+    let unknown_step = sandbox.muster(&["logs", "web-1", "--step", "unknown"]);
+    assert!(unknown_step.code != 0 && !unknown_step.stderr.contains("another release"), "{unknown_step}");
 }

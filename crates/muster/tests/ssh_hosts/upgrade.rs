@@ -144,6 +144,28 @@ fn a_controller_upgrades_a_returning_host_and_then_ends_the_removed_access() {
 }
 
 #[test]
+fn a_stopped_agent_is_kept_for_the_case_that_the_new_one_fails() {
+    let older = Older::create(1, "hosts: [a1], on_failure: replace");
+    older.lab.hosts.run("a1", &format!("systemctl stop muster-agent; {CRASH_NEW_AGENTS}"));
+
+    assert_says(&older.lab.muster("up --yes").exits(1), &["when the node starts", "runs again: it crashed"]);
+    assert_eq!(older.upgraded(), [false]);
+}
+
+#[test]
+fn the_host_of_a_controller_keeps_the_new_program_beside_its_former_agent() {
+    let older = Older::create(1, "hosts: [a1]");
+    let lab = &older.lab;
+    lab.hosts.run("a1", &format!("touch /etc/systemd/system/muster-controller.service; {CRASH_NEW_AGENTS}"));
+    assert_says(&lab.muster("up").exits(1), &["runs again: it crashed"]);
+    assert!(lab.hosts.run("a1", "/usr/local/lib/muster/muster --version").contains(RELEASE));
+
+    lab.hosts.run("a1", "rm -r /etc/systemd/system/muster-agent.service.d; systemctl daemon-reload");
+    lab.muster("up").success();
+    assert_eq!(older.upgraded(), [true]);
+}
+
+#[test]
 fn down_works_before_the_upgrade() {
     let older = Older::create(1, "hosts: [a1], files: { /etc/new: x }");
     older.lab.muster("down --yes").success();
@@ -158,7 +180,8 @@ fn a_service_keeps_running_through_the_upgrade() {
     lab.describe_with("services: { clock: { command: sleep 901 } }", "", "hosts: [a1, a2, a3]");
     lab.run(&[program.to_str().unwrap(), "up"]).success();
 
-    let upgrade = lab.muster("up").success();
+    assert_says(&lab.muster("up").exits(64), &["service clock: for the upgrade of the agent", "interrupts work"]);
+    let upgrade = lab.muster("up --yes").success();
     assert_says(&upgrade, &["service clock stops on", "and starts on another node"]);
     let status = lab.muster("status --json").success().json();
     assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["agent"] == RELEASE), "{status:#}");

@@ -22,6 +22,11 @@ pub const FAILURE: &str = "failure";
 
 const BOOTSTRAP_PREFIX: &str = "/v1/";
 
+/// A script that calls a function of `upgrade.sh` on a node.
+pub fn script(function: &str) -> String {
+    format!("folder={FOLDER} former={FORMER} failure={FAILURE}\n{}{function}", include_str!("upgrade.sh"))
+}
+
 /// The path at which an agent serves a route.
 pub fn path_of(route: &str) -> String {
     if is_bootstrap(route) { route.to_owned() } else { format!("/{PROTOCOL}{route}") }

@@ -55,7 +55,7 @@ impl Upgrade {
             self.take_back_migrations()?;
             fs_err::copy(self.path(STARTED), self.path(FAILURE))?;
         }
-        // A node that gets its program from its provider at each boot has a copy instead of a link.
+        // A node whose installed program must stay, as for its provider or a controller, has a copy instead of a link.
         let Ok(beside_installed) = fs_err::read_link(&former) else { return Ok(Start::FormerAgent(former)) };
         fs_err::rename(beside_installed, installed)?;
         Ok(Start::FormerAgent(installed.to_owned()))

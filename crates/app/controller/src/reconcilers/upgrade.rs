@@ -63,16 +63,16 @@ fn due(records: &[NodeRecord], pki: &Documents) -> Result<Vec<NodeRecord>, Failu
         return Ok(Vec::new());
     }
     let backlog = backlog::read(pki, records)?;
-    let has_missed_endings = records.iter().any(is_upgraded)
-        && !records.iter().any(|record| record.is_upgrading)
-        && endings::read(pki)?.in_force().next().is_some();
+    let may_lack_endings = records.iter().any(is_upgraded) && endings::read(pki)?.in_force().next().is_some();
 
     let is_due = |record: &&NodeRecord| {
-        let has_missed_run = backlog.get(&record.name).is_some_and(|it| it.losing.is_some() || it.approval.is_some());
-        !is_upgraded(record)
-            && !record.is_upgrading
-            && record.phase != Phase::Stopped
-            && (has_missed_run || has_missed_endings)
+        let has_missed = match backlog.get(&record.name) {
+            // `--limit` has left it out on purpose.
+            Some(missed) if missed.is_excluded => missed.losing.is_some(),
+            Some(missed) if missed.losing.is_some() || missed.approval.is_some() => true,
+            Some(_) | None => may_lack_endings,
+        };
+        has_missed && !is_upgraded(record) && !record.is_upgrading && record.phase != Phase::Stopped
     };
     Ok(records.iter().filter(is_due).cloned().collect())
 }

@@ -24,9 +24,10 @@ lock_host() {
     if [ -d /root ] && command -v flock >/dev/null 2>&1; then exec 9</root; flock 9 || :; fi
 }
 
-# Whether an agent runs from a program that has been replaced since, as after an interrupted update.
+# Whether an agent runs from a program that has been replaced since, as after an interrupted or failed update.
 agent_is_outdated() {
-    ls -l /proc/[0-9]*/exe 2>/dev/null | sed -n "s|.* \\(/proc/[0-9]*\\)/exe -> $program (deleted)\$|\\1/cmdline|p" |
+    ls -l /proc/[0-9]*/exe 2>/dev/null |
+        sed -n "s|-> $data/upgrade/former.*|-> $program (deleted)|; s|.* \\(/proc/[0-9]*\\)/exe -> $program (deleted)\$|\\1/cmdline|p" |
         xargs grep -qs machine-agent /dev/null
 }
 

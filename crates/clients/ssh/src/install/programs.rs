@@ -39,7 +39,7 @@ impl Programs {
     pub async fn deliver(&self, session: &Session) -> Result<bool, SshError> {
         let found = session.run(&format!("uname -sm && {}", upgrade::print_installed_release())).await?.text()?;
         let (machine, installed) = found.split_once('\n').unwrap_or((&found, ""));
-        if upgrade::would_downgrade(installed) {
+        if !upgrade::prepare(session, installed).await? {
             return Ok(false);
         }
         let missing = |reason| SshError::new(session.target(), Problem::Architecture, reason);

@@ -65,6 +65,7 @@ async fn begin_create(node: &mut NodeRun<'_>, provider: &SelectedProvider) -> Re
     node.record.machine = None;
     forget_configuration(node);
     node.record.facts = None;
+    (node.record.agent_release, node.record.is_upgrading) = (None, false);
     node.record.values.clear();
     node.record.since = Timestamp::now();
     node.record.reason = String::new();
@@ -183,7 +184,7 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
 /// Starts the existing machine.
 pub(crate) async fn start(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let machine = machine_id(node)?;
-    crate::upgrade::node::refuse_downgrade(node)?;
+    crate::upgrade::node::before_boot(node).await?;
     let provider = node.run.config.providers.of(&machine);
     let slot = node.run.machine_slots.take(&provider).await;
     node.run.state.coming(node.name());

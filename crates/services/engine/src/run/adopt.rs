@@ -76,6 +76,13 @@ impl Engine {
             }
             match (reply, machine.addresses.first()) {
                 (Some(Err(error)), _) => adopted.silent.push((node.clone(), error.to_string())),
+                (Some(Ok(status)), _) if !status.speaks_protocol() => {
+                    let why = format!(
+                        "its agent of release {} also obeys the former owner until `muster up` has upgraded it",
+                        status.version
+                    );
+                    adopted.silent.push((node.clone(), why));
+                }
                 // A request without any checks, by which the node learns the new generation.
                 (Some(Ok(_)), Some(address)) => {
                     let link = self.config.links.node(node, *address);

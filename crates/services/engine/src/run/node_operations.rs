@@ -349,7 +349,8 @@ async fn operate(
     }
     let done = match (node.machine.as_ref().map(|machine| machine.state), refused) {
         (_, Some(Refused { reason, hint })) => Err(Fault::new(reason.clone(), hint.clone()).into()),
-        _ if node.desired.is_none() => Err(not_in_the_file(node).into()),
+        // A stopped rollout may have added a node that the current version lacks.
+        _ if node.desired.is_none() && operation != NodeOperation::Upgrade => Err(not_in_the_file(node).into()),
         (None, _) => {
             let hint = "see `muster status`; `muster up` creates missing machines";
             Err(Fault::new("it has no machine", hint).into())
@@ -473,12 +474,12 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 
 pub(crate) async fn reboot_and_check_if(node: &mut NodeRun<'_>, must_be_healthy: bool) -> Result<(), Stop> {
     let before = node.record.phase;
-    upgrade::node::refuse_downgrade(node)?;
     let status = upgrade::node::status(node).await;
     if status.is_some() {
         Box::pin(upgrade::node::before_restart(node)).await?;
     }
     let boot = status.map(|status| status.boot_id);
+    upgrade::node::before_boot(node).await?;
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
     drain::run_unless_skipped(node, HookKind::Stop, Reason::Reboot).await?;
     let machine = node.machine.as_ref().map(|machine| machine.id.clone());

@@ -256,6 +256,9 @@ async fn execute(
     for part in parts(&plan, &desired, &observation) {
         let mut node = NodeRun::new(&run, part);
         if node::is_kept(&node) {
+            if let Some(Ok(status)) = replies.get(node.name()) {
+                crate::upgrade::node::update_record(&mut node, status).await?;
+            }
             node::update_facts(&mut node).await?;
             let outcome = node::keep(&node);
             outcomes.insert(outcome.name.clone(), outcome);

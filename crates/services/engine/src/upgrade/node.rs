@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use muster_api::StatusReply;
-use muster_api::upgrade::{FAILURE, FOLDER, FORMER};
+use muster_api::upgrade::script;
 use muster_stdx::Backoff;
 use muster_types::upgrade::{RELEASE, is_newer};
 use muster_types::{MachineId, Phase};
 use tokio::time::{Instant, timeout};
 
+use super::plan::may_have_older_agent;
+use crate::EngineError;
 use crate::agents::output::output;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 
-const FUNCTIONS: &str = include_str!("node.sh");
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const TRY_AGAIN: &str = "remove the cause, and run `muster up` again; `--limit` can leave the node out";
 
@@ -24,6 +25,8 @@ pub(crate) async fn require_protocol(node: &mut NodeRun<'_>, status: StatusReply
         return Ok(status);
     }
     if !status.needs_upgrade() {
+        node.record.is_upgrading = true;
+        node.save().await?;
         return Err(newer_agent(&status.version).into());
     }
     if let Some(machine) = machine_with_agent_update(node) {
@@ -70,13 +73,28 @@ pub(crate) async fn before_restart(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Refuses to start a node with this program if that would replace a newer agent.
-pub(crate) fn refuse_downgrade(node: &NodeRun<'_>) -> Result<(), Stop> {
+/// Called before a machine is started or rebooted. If its agent may be older, that is also an upgrade, whose failure must not
+/// get the machine replaced. A start with this program is refused if it would replace a newer agent.
+pub(crate) async fn before_boot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let newer = node.record.agent_release.as_deref().filter(|release| is_newer(release));
-    match newer.filter(|_| machine_with_agent_update(node).is_none()) {
-        Some(release) => Err(newer_agent(release).into()),
-        None => Ok(()),
+    if let Some(release) = newer.filter(|_| machine_with_agent_update(node).is_none()) {
+        return Err(newer_agent(release).into());
     }
+    if may_have_older_agent(&node.record) && !node.record.is_upgrading {
+        node.record.is_upgrading = true;
+        node.save().await?;
+    }
+    Ok(())
+}
+
+/// Completes the record of a node whose agent needs no upgrade, as after a run that was killed during one.
+pub(crate) async fn update_record(node: &mut NodeRun<'_>, status: &StatusReply) -> Result<(), EngineError> {
+    let is_recorded = !node.record.is_upgrading && node.record.agent_release.as_ref() == Some(&status.version);
+    if is_recorded || node.record.revision == 0 || status.needs_upgrade() || !status.speaks_protocol() {
+        return Ok(());
+    }
+    record_release(node, status);
+    node.save().await
 }
 
 /// `None` if its agent does not answer.
@@ -111,7 +129,7 @@ async fn wait_for_new_agent(node: &mut NodeRun<'_>) -> Result<StatusReply, Stop>
 
 async fn keep_former(node: &NodeRun<'_>) -> Result<(), Stop> {
     let failed = |cause| Fault::new(format!("its agent was not upgraded, since it cannot be kept: {cause}"), TRY_AGAIN);
-    Ok(run(node, "keep_former").await.map(drop).map_err(failed)?)
+    Ok(run(node, "keep_running_agent").await.map(drop).map_err(failed)?)
 }
 
 /// Why the node has returned to its former agent, if it has.
@@ -119,11 +137,10 @@ async fn failure(node: &NodeRun<'_>) -> Option<String> {
     run(node, "print_failure").await.ok().filter(|cause| !cause.is_empty())
 }
 
-/// Calls a function of `node.sh`, and returns its last line.
+/// Calls a function of `upgrade.sh`, and returns its last line.
 async fn run(node: &NodeRun<'_>, function: &str) -> Result<String, String> {
     let link = node.link().map_err(|_| "it has no address")?;
-    let script = format!("folder={FOLDER} former={FORMER} failure={FAILURE}\n{FUNCTIONS}{function}");
-    match timeout(node.run.config.limits.reach, output(&*link, &script)).await {
+    match timeout(node.run.config.limits.reach, output(&*link, &script(function))).await {
         Ok(Ok(output)) if output.code == 0 => Ok(output.last_line),
         Ok(Ok(output)) => Err(output.last_line),
         Ok(Err(error)) => Err(error.to_string()),

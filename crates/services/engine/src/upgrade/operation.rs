@@ -22,7 +22,6 @@ pub(crate) async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 
     // A node that fails already must not hold up the run that is to repair it.
     let was_healthy = node.record.phase == Phase::Ready && status.health.is_none_or(|health| health.failing.is_empty());
-    node.record.is_upgrading = true;
-    node.save().await?;
-    reboot_and_check_if(node, was_healthy).await
+    node.record.agent_release = Some(status.version);
+    reboot_and_check_if(node, was_healthy && node.desired.is_some()).await
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_api::{Condition, HealthState, StatusReply};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::NodeRecord;
-use muster_types::upgrade::{RELEASE, is_newer};
+use muster_types::upgrade::{RELEASE, is_newer, is_older};
 use muster_types::{NodeName, ResourceKind, fold_names};
 
 use crate::agents::link::Replies;
@@ -69,6 +69,17 @@ impl Engine {
         self.answering_agents(prepared).filter_map(upgrade).collect()
     }
 
+    /// The entries for stopped nodes that get this program when they start.
+    pub fn upgrades_by_starts(&self, prepared: &Prepared) -> Vec<ResourceChange> {
+        let started = prepared.actions().iter().filter(|action| action.verb == Verb::Start);
+        let records = started.filter_map(|action| prepared.observation.records.get(&action.node));
+        let entry = |record: &NodeRecord| {
+            let reason = format!("to {RELEASE}, when the node starts");
+            ResourceChange::new(ResourceVerb::Update, ResourceKind::Agent, "", reason).on(&record.name)
+        };
+        records.filter(|record| record.facts.is_some() && may_have_older_agent(record)).map(entry).collect()
+    }
+
     /// Refuses a plan whose upgrades are not possible, or that has agents which are too new to take its orders.
     pub fn upgrade_hazard(&self, prepared: &Prepared, upgrades: &[AgentUpgrade]) -> Option<EngineError> {
         let is_limited = self.config.policy.excluded.as_ref().is_some_and(|excluded| !excluded.is_empty());
@@ -114,6 +125,11 @@ impl Engine {
             prepared.actions().iter().filter(|action| !action.extra && !self.config.policy.excludes(&action.node));
         actions.filter_map(|action| Some((action, prepared.replies.get(&action.node)?.as_ref().ok()?)))
     }
+}
+
+/// A node that has joined has no recorded release if only an older program has reached it.
+pub(super) fn may_have_older_agent(record: &NodeRecord) -> bool {
+    record.agent_release.as_deref().map_or(record.enrol_token.is_none(), is_older)
 }
 
 /// Divides the nodes into rounds. The first has one node, and nodes whose upgrade has failed before come last, so that they

@@ -29,7 +29,7 @@ use crate::run::guards::Findings;
 use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
-use crate::run::services::{self, ServicePlan};
+use crate::run::services::{self, PlannedWork, ServicePlan};
 use crate::run::{fixed_networks, known_warnings};
 use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
 use crate::state::{backlog, outdated, rollback};
@@ -164,7 +164,9 @@ impl<'a> FileGoal<'a> {
         prepared = prepared.with_changes(resources.changes.clone());
         prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));
         let upgrades = engine.upgrades(&prepared);
-        prepared = prepared.with_changes(upgrades.iter().map(AgentUpgrade::entry).collect());
+        let (mut entries, of_services) = Box::pin(PlannedWork::new(opened, context).interruptions(&upgrades)).await?;
+        entries.extend(upgrades.iter().map(AgentUpgrade::entry).chain(engine.upgrades_by_starts(&prepared)));
+        prepared = prepared.with_changes(entries);
         if let Some(services) = &mut services {
             services.running.add_to(&mut prepared, compiled, context);
         }
@@ -186,7 +188,7 @@ impl<'a> FileGoal<'a> {
             let former = FormerPlan { history, cluster, engine, prepared: &prepared, context };
             hazard = Box::pin(former.hazard(&overrides)).await?.or(hazard);
         }
-        let hazard = engine.upgrade_hazard(&prepared, &upgrades).or(hazard);
+        let hazard = engine.upgrade_hazard(&prepared, &upgrades).or(of_services).or(hazard);
         let applied = applied.map(Box::new);
         Ok(FilePlan {
             prepared,

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_engine::{Refused, Rounds};
+use muster_engine::{AgentUpgrade, EngineError, Refused, Rounds};
 use muster_failover::{Catalog, PROTOCOL, State, Table, base_name};
-use muster_plan::Batch;
-use muster_types::NodeName;
+use muster_plan::{Batch, ResourceChange, ResourceVerb, Risk};
+use muster_types::{NodeName, ResourceKind};
 use tokio::sync::Mutex;
 
 use super::{ServiceClient, warn};
@@ -36,6 +36,34 @@ pub(crate) struct PlannedWork<'a> {
 impl<'a> PlannedWork<'a> {
     pub(crate) fn new(opened: &'a Opened, context: &'a Context) -> Self {
         Self { opened, context, interrupted: Mutex::default() }
+    }
+
+    /// The entries for the services that stop while the agents of these nodes are upgraded, and why one must not, if so.
+    pub(crate) async fn interruptions(
+        &self,
+        upgrades: &[AgentUpgrade],
+    ) -> Result<(Vec<ResourceChange>, Option<EngineError>), Failure> {
+        let (mut entries, mut hazard) = (Vec::new(), None);
+        if upgrades.is_empty() || !super::exist(&self.opened.name, self.context) {
+            return Ok((entries, hazard));
+        }
+
+        let client = ServiceClient::look(self.opened, None, self.context).await?;
+        let table = client.table();
+        for (name, found) in &table.assigned {
+            if !upgrades.iter().any(|upgrade| upgrade.node.as_str() == found.node) {
+                continue;
+            }
+            if let Err(Failure::Error { error, hint, .. }) = client.refuse_in_maintenance(name) {
+                hazard = Some(EngineError::NodesRefuse { message: error.to_string(), hint });
+            }
+            let others = client.draft_without(&[found.node.clone()].into());
+            let moves = others.is_ok_and(|catalog| client.has_node(&catalog, &table, name));
+            let reason = format!("for the upgrade of the agent, it {}", interruption(&found.node, moves));
+            let entry = ResourceChange::new(ResourceVerb::Update, ResourceKind::Service, name, reason);
+            entries.push(entry.with_risk(Risk::INTERRUPTS_WORK));
+        }
+        Ok((entries, hazard))
     }
 
     /// Splits nodes into batches, and names the interruptions. Nodes without services come first, so that services move once.
