@@ -15,6 +15,7 @@ const FILL = "mkdir /srv/work && mount -t tmpfs -o size=1m /dev/work /srv/work &
 await test(async (browser) => {
   write("cluster.yaml", FILE.replace("tags:", "files: { /etc/notice: text }, tags:"));
   await muster("up");
+  await muster("exec", "*", "--", "sh", "-c", "echo edited by hand >>/etc/notice");
   write("cluster.yaml", FILE);
   await muster("up");
   await serve();
