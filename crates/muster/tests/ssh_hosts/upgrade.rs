@@ -144,6 +144,38 @@ fn a_controller_upgrades_a_returning_host_and_then_ends_the_removed_access() {
 }
 
 #[test]
+fn a_controller_does_not_upgrade_a_host_that_a_limit_has_left_out() {
+    let older = Older::create(3, "hosts: [a1, a2, a3]");
+    let (lab, last) = (&older.lab, older.lab.hosts.host("a3"));
+    last.cut_power();
+    lab.describe_used("hosts: [a1, a2, a3], files: { /etc/new: x }");
+    assert_ne!(lab.muster("up --yes --limit !web-1").code, 0);
+
+    last.power_on();
+    let controller = lab.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
+    wait_for("the missed edit", PATIENCE, || lab.try_on("a3", "test -e /etc/new").then_some(()));
+    controller.kill();
+    assert_eq!(older.upgraded(), [false, true, true]);
+}
+
+#[test]
+fn a_copy_of_the_former_agent_that_does_not_fit_is_removed() {
+    const FOLDER: &str = "/var/lib/muster/upgrade";
+    let older = Older::create(1, "hosts: [a1]");
+    let lab = &older.lab;
+    // Beside a controller, the former agent is copied instead of linked.
+    lab.hosts.run("a1", "touch /etc/systemd/system/muster-controller.service");
+    lab.hosts.run("a1", &format!("mkdir -p {FOLDER} && mount -t tmpfs -o size=1m small {FOLDER}"));
+
+    assert_says(&lab.muster("up").exits(1), &["No space left on device"]);
+    assert_eq!(lab.hosts.run("a1", &format!("find {FOLDER} -type f")), "");
+
+    lab.hosts.run("a1", &format!("umount {FOLDER}"));
+    lab.muster("up").success();
+    assert_eq!(older.upgraded(), [true]);
+}
+
+#[test]
 fn a_stopped_agent_is_kept_for_the_case_that_the_new_one_fails() {
     let older = Older::create(1, "hosts: [a1], on_failure: replace");
     older.lab.hosts.run("a1", &format!("systemctl stop muster-agent; {CRASH_NEW_AGENTS}"));
