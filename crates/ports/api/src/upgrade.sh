@@ -1,4 +1,5 @@
 # Prepares a node for the upgrade of its agent. Expects the names of the files.
+# shellcheck disable=SC2154
 installed=/usr/local/lib/muster/muster
 cd /var/lib/muster || exit 1
 

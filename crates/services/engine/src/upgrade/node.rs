@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use muster_api::StatusReply;
 use muster_api::upgrade::script;
+use muster_provider::{IDENTIFIED_TAG, Machine};
 use muster_stdx::Backoff;
 use muster_types::upgrade::{RELEASE, is_newer};
 use muster_types::{MachineId, Phase};
@@ -80,7 +81,10 @@ pub(crate) async fn before_boot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     if let Some(release) = newer.filter(|_| machine_with_agent_update(node).is_none()) {
         return Err(newer_agent(release).into());
     }
-    if may_have_older_agent(&node.record) && !node.record.is_upgrading {
+    // A host that refuses or misses the log-in gets no program, and must stay due for an upgrade when it returns.
+    let is_out_of_reach = |machine: &Machine| machine.diagnosis.is_some() && !machine.tags.contains_key(IDENTIFIED_TAG);
+    let gets_program = machine_with_agent_update(node).is_none() || !node.machine.as_ref().is_some_and(is_out_of_reach);
+    if gets_program && may_have_older_agent(&node.record) && !node.record.is_upgrading {
         node.record.is_upgrading = true;
         node.save().await?;
     }
