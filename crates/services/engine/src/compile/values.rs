@@ -37,9 +37,12 @@ impl NodeValues {
     pub(crate) const SURVEYED: &str = "surveyed";
     /// `addresses`, as JSON.
     pub(crate) const ADDRESSES: &str = "addresses";
+    /// The commands that it has run in another form than the file gives them, as JSON. They concern no other node.
+    pub const RAN_AS: &str = "ran_as";
 
     pub fn of(mut known: BTreeMap<String, Redacted<String>>) -> Self {
         known.remove(Self::VARS);
+        known.remove(Self::RAN_AS);
         let surveyed = known.remove(Self::SURVEYED).and_then(|text| serde_json::from_str(text.expose()).ok());
         let addresses = known.remove(Self::ADDRESSES).and_then(|text| serde_json::from_str(text.expose()).ok());
         Self {

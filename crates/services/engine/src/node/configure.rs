@@ -22,7 +22,7 @@ use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::config_diff::{EDITED_COMMANDS, has_document, possible};
 use crate::node::context::{NodeRun, Source};
-use crate::node::executed_commands::{Rendering, as_run};
+use crate::node::executed_commands::{Rendering, as_run, record_ran_as};
 use crate::node::from_owner::{downloads, packages};
 use crate::node::name_list::some;
 use crate::node::volumes::presence;
@@ -117,6 +117,13 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     }
     node.tally.applied += 1;
     owner_tasks::record_survey(node);
+    // An edited command that was left out may get its former text back.
+    if node.outdated.is_empty() {
+        let (desired_state, name) = (node.run.desired_state, node.name().clone());
+        let record =
+            |members: &Members| record_ran_as(Rendering { desired_state, node: &name, members }, &mut node.record);
+        node.run.state.with_members(record);
+    }
     let is_edit = node.record.document_hash.as_ref().is_some_and(|hash| *hash != rendered.hash);
     node.record.document = Some(Redacted::new(rendered.document.clone()));
     node.record.document_hash = Some(rendered.hash.clone());

@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_doc::{Node, Scalar, SourceMap, Tree, parse};
 use muster_provider::Publication;
 use muster_store::{NodeRecord, Reading};
-use muster_types::{ClusterName, GroupName, NodeName};
+use muster_types::{ClusterName, GroupName, NodeName, Redacted};
 
-use crate::compile::migrations::keep_commands;
-use crate::compile::{DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, written};
+use crate::compile::migrations::former_commands;
+use crate::compile::{DesiredNode, Hook, HookKind, Members, NodeValues, RenderFault, Rendered, written};
 use crate::desired_state::DesiredState;
 
 /// Lists whose items run once.
 const COMMANDS: [&str; 2] = ["bootcmd", "runcmd"];
+
+/// For the hash of a command as the file gives it, the hash of the form in which a node has run it.
+type RanAs = BTreeMap<String, String>;
 
 /// A node, and the members that its templates see.
 #[derive(Clone, Copy)]
@@ -78,12 +81,13 @@ impl DesiredState for WithExecutedCommands<'_> {
 
 /// Replaces commands in a rendered document by the form in which the node has run them, unless the file has changed them.
 pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Option<&NodeRecord>) -> Rendered {
-    let applied = record.filter(|record| record.document_hash.as_ref() != Some(&rendered.hash));
-    let applied = applied.and_then(|record| read(record.document.as_ref()?.expose()));
-    let kept = applied.and_then(|applied| {
+    let record = record.filter(|record| record.document_hash.as_ref() != Some(&rendered.hash));
+    let kept = record.and_then(|record| {
+        let mut applied = read(record.document.as_ref()?.expose())?;
         let mut wanted = read(&rendered.document)?;
-        let before = rendering.desired_state.render_as_before(rendering.node, rendering.members);
-        let is_kept = before.is_some_and(|before| keep_commands(&applied, &before, &mut wanted));
+        let recorded = record.values.get(NodeValues::RAN_AS).and_then(|text| serde_json::from_str(text.expose()).ok());
+        let ran_as = recorded.unwrap_or_else(|| find_ran_as(rendering, &applied, &wanted));
+        let is_kept = keep_forms(&ran_as, &mut applied, &mut wanted);
         (keep_line_ends(&applied, &mut wanted) || is_kept).then_some(wanted)
     });
     match kept {
@@ -93,6 +97,67 @@ pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Optio
             Rendered { document, hash, ..rendered }
         }
     }
+}
+
+/// Completes the record of a node once, before its document is replaced.
+pub(crate) fn record_ran_as(rendering: Rendering<'_>, record: &mut NodeRecord) {
+    if record.values.contains_key(NodeValues::RAN_AS) {
+        return;
+    }
+    let found = record.document.as_ref().and_then(|applied| {
+        let wanted = rendering.desired_state.render(rendering.node, rendering.members).ok()?;
+        Some(find_ran_as(rendering, &read(applied.expose())?, &read(&wanted.document)?))
+    });
+    let text = serde_json::json!(found.unwrap_or_default()).to_string();
+    record.values.insert(NodeValues::RAN_AS.to_owned(), Redacted::new(text));
+}
+
+fn find_ran_as(rendering: Rendering<'_>, applied: &Tree, wanted: &Tree) -> RanAs {
+    let before = rendering.desired_state.render_as_before(rendering.node, rendering.members);
+    let pairs = before.map(|before| former_commands(applied, &before, wanted)).unwrap_or_default();
+    pairs.into_iter().map(|(today, ran)| (hash(today), hash(ran))).collect()
+}
+
+/// Returns whether a command was replaced. A command that has left the node's document runs in today's form if it returns.
+fn keep_forms(ran_as: &RanAs, applied: &mut Tree, wanted: &mut Tree) -> bool {
+    if ran_as.is_empty() {
+        return false;
+    }
+    let ran: BTreeMap<String, &mut Tree> = commands(applied).into_iter().map(|ran| (hash(ran), ran)).collect();
+    let mut is_changed = false;
+    for command in commands(wanted) {
+        if let Some(form) = ran_as.get(&hash(command)).and_then(|form| ran.get(form)) {
+            command.clone_from(form);
+            is_changed = true;
+        }
+    }
+    is_changed
+}
+
+/// All values that make something run when they change.
+fn commands(document: &mut Tree) -> Vec<&mut Tree> {
+    let Node::Map(entries) = &mut document.node else { return Vec::new() };
+    let mut found = Vec::new();
+    for (key, value) in entries {
+        match key.text.as_str() {
+            "final_message" | "power_state" => found.push(value),
+            "muster" => {
+                let list = if value.get("steps").is_some() { "steps" } else { "reload" };
+                found.extend(child(value, list).into_iter().flat_map(items).filter_map(|step| child(step, "command")));
+            }
+            key if COMMANDS.contains(&key) => found.extend(items(value)),
+            _ => {}
+        }
+    }
+    found
+}
+
+fn items(list: &mut Tree) -> &mut [Tree] {
+    if let Node::Seq(items) = &mut list.node { items } else { &mut [] }
+}
+
+fn hash(command: &Tree) -> String {
+    written(command).1
 }
 
 fn read(document: &str) -> Option<Tree> {

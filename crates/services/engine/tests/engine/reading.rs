@@ -8,17 +8,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_doc::{SourceMap, Tree, parse};
-use muster_engine::compile::{Compiled, DesiredNode, Members, Options, RenderFault, Rendered, Source};
+use muster_engine::compile::{Compiled, DesiredNode, Members, NodeValues, Options, RenderFault, Rendered, Source};
 use muster_engine::{DesiredState, Exit, Providers};
 use muster_occopus_compile::{NodeDefinitions, Occopus, compile};
 use muster_plan::{Plan, Verb};
 use muster_provider::Factory;
+use muster_store::Store as _;
 use muster_types::{ClusterName, GroupName, NodeName};
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use crate::occopus::Fake;
-use crate::support::World;
+use crate::support::{World, dead_holder};
 
 const FILE: &str = r#"
 cluster: demo
@@ -151,6 +152,16 @@ async fn up(world: &World, desired_state: &dyn DesiredState) -> Plan {
     plan
 }
 
+/// Earlier releases have not recorded in which form commands ran.
+async fn forget_forms(world: &World, compiled: &Compiled) {
+    let lease = world.store.acquire(compiled.cluster(), &dead_holder(), 60_000).await.unwrap();
+    for mut record in world.store.nodes(compiled.cluster()).await.unwrap() {
+        record.values.remove(NodeValues::RAN_AS).unwrap();
+        world.store.put_node(&record, lease.generation).await.unwrap();
+    }
+    world.store.release(&lease).await.unwrap();
+}
+
 /// The first file and the commands that a node has.
 fn given(world: &World, node: &str) -> (String, Tree) {
     let document = world.agents.memory_of(node).document;
@@ -163,6 +174,7 @@ fn given(world: &World, node: &str) -> (String, Tree) {
 async fn goes_on(source: Source, node: &str, document: &'static str) -> (World, Compiled, String) {
     let (world, compiled) = (World::new(), compiled(source));
     up(&world, &Before { compiled: &compiled, document }).await;
+    forget_forms(&world, &compiled).await;
     let (old, ran) = given(&world, node);
     let plan = up(&world, &compiled).await;
     let actions: Vec<_> = plan.actions().iter().map(|action| (action.verb, action.reason.as_str())).collect();
@@ -189,6 +201,15 @@ async fn what_has_run_does_not_run_again_where_only_its_reading_is_another() {
     assert_eq!((commands[0], commands[3]), ("echo 1.3 > /srv/release", "echo 1.30"));
     let changed = compiled(file("cluster.yaml", &FILE.replace("/srv/release", "/srv/version")));
     let plan = world.process().engine.plan(&changed).await.unwrap();
+    assert_eq!(plan.actions()[0].verb, Verb::Replace);
+}
+
+#[tokio::test]
+async fn the_former_rules_hide_no_edit_of_a_command_that_ran_by_today_s() {
+    let with_release = |release: &str| compiled(file("cluster.yaml", &FILE.replace("1.30", release)));
+    let world = World::new();
+    up(&world, &with_release("1.3")).await;
+    let plan = world.process().engine.plan(&with_release("1.30")).await.unwrap();
     assert_eq!(plan.actions()[0].verb, Verb::Replace);
 }
 

@@ -1,10 +1,10 @@
 //! Recognises what earlier releases have made of a cluster file, so that an upgrade replaces no machine and disturbs none.
 //!
-//! These parts cannot only run when the state is converted: each needs the compiled file, and what nodes, providers or backups report.
+//! These parts run later than the conversion of the state: each needs the compiled file, and what nodes, providers or backups report.
 
 pub(super) mod edition;
 mod machine_hashes;
 mod template_rules;
 
 pub(super) use machine_hashes::Blocks;
-pub(crate) use template_rules::keep_commands;
+pub(crate) use template_rules::former_commands;

@@ -1,24 +1,18 @@
-//! Keeps the commands that a node has run by the template rules of 0.1; see `docs/decisions/0032-templates.md`.
+//! Finds the commands that a node has run by the template rules of 0.1; see `docs/decisions/0032-templates.md`.
 //!
 //! Later releases have left those commands in the documents of such a node. By today's rules they would count as edited,
-//! and the machine would be replaced.
+//! and the machine would be replaced. The node's next configuration records the result, so the search does not recur.
 
 use std::sync::Arc;
 
+use muster_doc::Tree;
 use muster_doc::template::Value;
-use muster_doc::{Key, Node, Tree};
 use muster_types::NodeName;
 
 use crate::compile::context::{ClusterView, Scope, noting};
 use crate::compile::group::Part;
-use crate::compile::render::reloads::child;
 use crate::compile::render::{parts, rules};
 use crate::compile::{Compiled, Members};
-
-/// Lists whose items run once.
-const COMMANDS: [&str; 2] = ["bootcmd", "runcmd"];
-/// Keys whose values trigger an action when they change.
-const ACTIONS: [&str; 2] = ["final_message", "power_state"];
 
 impl Compiled {
     /// The document by the earlier rules; `None` if it cannot be determined.
@@ -45,38 +39,32 @@ impl Compiled {
     }
 }
 
-/// Replaces values that differ only because of the template rules by those that were applied. Returns whether there were any.
-pub(crate) fn keep_commands(applied: &Tree, before: &Tree, wanted: &mut Tree) -> bool {
-    let mut is_changed = false;
-    let Node::Map(entries) = &mut wanted.node else { return false };
-    for (Key { text: key, .. }, value) in entries {
-        let (Some(ran), Some(before)) = (applied.get(key), before.get(key)) else { continue };
-        let mut take = |value: &mut Tree, before: &Tree, has_run: bool| {
-            if has_run && !value.same(before) {
-                *value = before.clone();
-                is_changed = true;
-            }
-        };
-        if ACTIONS.contains(&key.as_str()) {
-            take(value, before, ran.same(before));
-        } else if COMMANDS.contains(&key.as_str()) {
-            each(value, before, |value, before| take(value, before, contains(ran, before)));
-        } else if key.as_str() == "muster" {
-            let list = if value.get("steps").is_some() { "steps" } else { "reload" };
-            let Some(Node::Seq(reloads)) = child(value, list).map(|list| &mut list.node) else { continue };
-            let earlier = before.get("reload").and_then(Tree::as_seq).unwrap_or_default();
-            // Typed steps and backups give the two lists different entries.
-            for reload in reloads {
-                let same: Vec<&Tree> = earlier.iter().filter(|before| is_same_step(before, reload)).collect();
-                let [before] = same[..] else { continue };
-                let has_run = ran.get("reload").or(ran.get("steps")).is_some_and(|ran| contains(ran, before));
-                if let Some((command, before)) = child(reload, "command").zip(before.get("command")) {
-                    take(command, before, has_run);
-                }
-            }
+/// Pairs each command of `wanted` that differs only because of the template rules with the command that was applied.
+pub(crate) fn former_commands<'t>(applied: &'t Tree, before: &Tree, wanted: &'t Tree) -> Vec<(&'t Tree, &'t Tree)> {
+    let mut pairs = Vec::new();
+    for key in ["final_message", "power_state"] {
+        let ran = applied.get(key).filter(|ran| before.get(key).is_some_and(|before| before.same(ran)));
+        pairs.extend(wanted.get(key).zip(ran));
+    }
+
+    for key in ["bootcmd", "runcmd"] {
+        let (today, earlier) = (items(wanted.get(key)), items(before.get(key)));
+        if today.len() == earlier.len() {
+            let as_run = |earlier: &Tree| items(applied.get(key)).iter().find(|ran| ran.same(earlier));
+            pairs.extend(today.iter().zip(earlier).filter_map(|(today, earlier)| Some((today, as_run(earlier)?))));
         }
     }
-    is_changed
+
+    // Typed steps and backups give the two lists different entries.
+    for reload in steps(wanted) {
+        let same: Vec<&Tree> = steps(before).iter().filter(|before| is_same_step(before, reload)).collect();
+        let [before] = same[..] else { continue };
+        let ran = steps(applied).iter().find(|ran| ran.same(before));
+        pairs.extend(reload.get("command").zip(ran.and_then(|ran| ran.get("command"))));
+    }
+
+    pairs.retain(|(today, ran)| !today.same(ran));
+    pairs
 }
 
 /// A reload need not have a name.
@@ -87,17 +75,12 @@ fn is_same_step(one: &Tree, other: &Tree) -> bool {
     })
 }
 
-/// Calls a function for each pair of items from two lists that were rendered from the same file.
-fn each(list: &mut Tree, before: &Tree, mut look: impl FnMut(&mut Tree, &Tree)) {
-    if let (Node::Seq(items), Node::Seq(before)) = (&mut list.node, &before.node)
-        && items.len() == before.len()
-    {
-        items.iter_mut().zip(before).for_each(|(item, before)| look(item, before));
-    }
+fn steps(document: &Tree) -> &[Tree] {
+    items(document.get("muster").and_then(|own| own.get("reload").or(own.get("steps"))))
 }
 
-fn contains(list: &Tree, item: &Tree) -> bool {
-    list.as_seq().unwrap_or_default().iter().any(|other| other.same(item))
+fn items(list: Option<&Tree>) -> &[Tree] {
+    list.and_then(Tree::as_seq).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -110,10 +93,11 @@ mod tests {
         let (one, two) = ("{ name: one, command: first }", "{ name: two, command: second }");
         let before = read(&format!("muster: {{ reload: [{{ name: script, command: start }}, {one}, {two}] }}"));
         let applied = read(&format!("muster: {{ steps: [{one}, {two}, {{ kind: units, name: timer }}] }}"));
-        let mut wanted = read(&format!(
+        let wanted = read(&format!(
             "muster: {{ steps: [{one}, {{ name: two, command: new }}, {{ kind: units, name: timer }}] }}"
         ));
-        assert!(keep_commands(&applied, &before, &mut wanted));
-        assert!(wanted.same(&applied));
+        let pairs = former_commands(&applied, &before, &wanted);
+        let texts: Vec<_> = pairs.iter().map(|(today, ran)| (today.as_str(), ran.as_str())).collect();
+        assert_eq!(texts, [(Some("new"), Some("second"))]);
     }
 }

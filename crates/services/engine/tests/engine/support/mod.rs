@@ -8,4 +8,4 @@ mod world;
 pub(crate) use agents::{Agents, Trouble, system};
 pub(crate) use mortal::Mortality;
 pub(crate) use muster_cloud_sim::desired_state::{TestDesiredState, TestGroup, Wants, name};
-pub(crate) use world::{Process, World};
+pub(crate) use world::{Process, World, dead_holder};

@@ -212,7 +212,7 @@ impl Process {
 }
 
 /// A process of this boot that has ended: the next one may take over its lease at once.
-fn dead_holder() -> LeaseHolder {
+pub(crate) fn dead_holder() -> LeaseHolder {
     let boot_id = std::io::read_to_string(std::fs::File::open("/proc/sys/kernel/random/boot_id").unwrap()).unwrap();
     LeaseHolder {
         host: "here".to_owned(),
