@@ -8,12 +8,14 @@ use crate::{ItemCounts, Output, RunId, Stream, TaskId, TaskSet, TaskSpec, TaskVi
 
 /// The tasks that a request selected or changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Tasks {
     pub ids: TaskSet,
 }
 
 /// A page of tasks, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TaskPage {
     pub tasks: Vec<TaskView>,
     /// Set if there may be more tasks: request the next page with `before` set to this.
@@ -22,6 +24,7 @@ pub struct TaskPage {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct CancelRequest {
     pub ids: TaskSet,
     #[serde(default)]
@@ -30,6 +33,7 @@ pub struct CancelRequest {
 
 /// The progress of several tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Progress {
     pub tasks: u64,
     /// How many of them have ended.
@@ -42,16 +46,13 @@ pub struct Progress {
 /// A piece of a run's output, or its end.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum LogEvent {
-    Output {
-        run: RunId,
-        stream: Stream,
-        data: Output,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Output { run: RunId, stream: Stream, data: Output },
     /// The task will produce no more output.
-    End {
-        task: TaskId,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    End { task: TaskId },
     /// Keep-alive: there was no output for a while.
     Waiting,
 }
@@ -59,6 +60,7 @@ pub enum LogEvent {
 /// The body of `PUT /api/v1/schedules/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ScheduleRequest {
     /// Minute, hour, day of the month, month, day of the week; then an optional time zone (default: UTC).
     pub cron: String,
@@ -74,12 +76,13 @@ pub struct ScheduleRequest {
     pub task: TaskSpec,
 }
 
-fn skip() -> String {
+pub(crate) fn skip() -> String {
     "skip".to_owned()
 }
 
 /// A schedule, its next start and its last task.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ScheduleView {
     pub name: String,
     #[serde(flatten)]
@@ -94,6 +97,7 @@ pub struct ScheduleView {
 
 /// An estimate of when a queue will be empty.
 #[derive(Debug, Clone, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ForecastView {
     /// Items that wait or run.
     pub items: u64,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A file or folder in a storage system, and its place in the task's folder. In an array, `{{.}}` in both stands for the item.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct DataFile {
     pub url: String,
     /// Relative, and without `..`.
@@ -15,6 +16,7 @@ pub struct DataFile {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum DataError {
     #[error(
         "an input or output needs a URL such as s3://BUCKET/KEY; write `URL[:PATH]` for an input, `PATH:URL` for an output"

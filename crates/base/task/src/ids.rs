@@ -14,6 +14,7 @@ pub struct TaskId(pub u64);
 /// One attempt to run one item of a task; a task that is not an array has only item 0. Ids of runs are unique.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[schemars(rename = "TaskRunId")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct RunId {
     pub task: TaskId,
     #[serde(default)]

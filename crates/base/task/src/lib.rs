@@ -2,6 +2,7 @@
 //! its API and its workers; versioned, since they are stored on disk and sent over the network.
 
 mod api;
+mod constructors;
 mod data;
 mod ids;
 mod outcome;

@@ -11,19 +11,24 @@ use crate::{Failure, Output, RunId};
 /// In JSON: `{"how": "exited", "code": 1}`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(tag = "how", rename_all = "snake_case")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Outcome {
     /// The program exited by itself. 0 is success.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Exited { code: i32 },
     /// It was killed by a signal that the worker did not send.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Signalled { signal: i32 },
     /// The kernel killed it because it ran out of memory.
     OutOfMemory,
     /// It exceeded `timeout_ms`.
     TimedOut,
     /// It could not be started: no such program, no such image. `message` tells the user how to fix it.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     NotStarted { message: String },
     /// It could not be started because the worker's machine lacks files, processes or memory, or its container engine does not
     /// respond. This is not a failure of the task, which returns to the queue.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     NoResources { message: String },
     /// The worker ended it on request of the queue (`Stop`).
     Stopped,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Outcome, Output, RunId};
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct RunView {
     pub run: RunId,
     /// Absent if it has not ended.

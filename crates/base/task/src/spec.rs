@@ -20,6 +20,7 @@ const ITEMS_MAX: u64 = 100_000_000;
 /// A task as submitted. Only `command` is required (or a container, whose image may define a command).
 #[derive(Debug, Clone, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TaskSpec {
     /// Program and arguments; no shell. In an array or a batch, `{{.}}` stands for the item, and `{{"{{"}}` for two braces.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -98,6 +99,7 @@ pub struct TaskSpec {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Container {
     pub image: String,
     /// The container's name. Containers with the same name cannot run on one machine at the same time, so it is better omitted.
@@ -108,6 +110,7 @@ pub struct Container {
 /// Runs the command for each number from `first` to `last` in one run, several at a time.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Batch {
     pub first: i64,
     /// Inclusive.
@@ -122,9 +125,11 @@ pub struct Batch {
 /// The items of an array.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(untagged)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Items {
     /// `{"first": 1, "last": 1000000, "step": 1}`; `last` is included.
     #[serde(rename_all = "snake_case")]
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Range {
         first: i64,
         last: i64,
@@ -142,6 +147,7 @@ fn one() -> u32 {
 /// The resources that one run needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Resources {
     /// Thousandths of a CPU. The default is 1000.
     pub cpu_milli: u64,
@@ -206,6 +212,7 @@ impl Resources {
 /// A shared limit: tasks that use the same scarce resource name the same limit, and each sets the bounds that it needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Limit {
     pub name: String,
     /// Does not start while this many others run.
@@ -225,6 +232,7 @@ fn second() -> u64 {
 /// What must end first. In JSON a string: `5`, `group:NAME`; with the suffix `:ended`, it need not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, JsonSchema)]
 #[schemars(from = "String", into = "String")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Dependency {
     pub on: DependsOn,
     /// Run even after a failure. Otherwise the task is cancelled if its dependency fails.
@@ -232,6 +240,7 @@ pub struct Dependency {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum DependsOn {
     Task(TaskId),
     /// All tasks of the group that were accepted before this one.
@@ -373,6 +382,7 @@ fn range_count(first: i64, last: i64, step: u32) -> u64 {
 
 /// Why a task is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum SpecError {
     #[error("`command` is empty; write the program and its arguments")]
     NoCommand,

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum TemplateError {
     #[error("`{{{{` in `{0}` has no `}}}}` after it")]
     Open(String),

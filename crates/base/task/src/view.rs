@@ -10,6 +10,7 @@ use crate::{Outcome, TaskId, TaskSpec};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum TaskState {
     /// Accepted and not started, or between two attempts.
     Waiting,
@@ -41,6 +42,7 @@ impl TaskState {
 
 /// The number of items in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ItemCounts {
     pub total: u64,
     pub running: u64,
@@ -49,6 +51,7 @@ pub struct ItemCounts {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TaskView {
     pub id: TaskId,
     pub state: TaskState,
@@ -77,6 +80,7 @@ pub struct TaskView {
 
 /// Statistics of one queue.
 #[derive(Debug, Clone, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct QueueStats {
     pub queue: String,
     /// Runs, so each item of an array counts.

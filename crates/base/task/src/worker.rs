@@ -15,6 +15,7 @@ use crate::{Ended, Output, QueueName, Resources, RunId, TaskId, TaskSpec, Worker
 
 /// The body of `POST /api/v1/workers`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Attach {
     /// The host's name, for display.
     pub name: String,
@@ -36,6 +37,7 @@ pub struct Attach {
 /// An attached worker, as listed by `GET /api/v1/workers`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[schemars(description = "An attached worker.")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct WorkerView {
     pub id: WorkerId,
     #[serde(flatten)]
@@ -122,6 +124,7 @@ pub struct OutputChunk {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Stream {
     Stdout,
     Stderr,

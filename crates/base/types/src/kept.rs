@@ -11,6 +11,7 @@ const SHOWN_MAX: usize = 10;
 
 /// Something that has left the file, and is still on nodes.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct KeptItem {
     /// Its kind and name, such as `file:/etc/motd`, `user:anna` or `port:11211`.
     pub item: String,

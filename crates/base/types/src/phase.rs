@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The phase of a node. Documented in `docs/reference/commands.md`; the names are part of the JSON output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Phase {
     /// In the file, not yet requested.
     Planned,

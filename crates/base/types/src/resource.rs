@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The kind of a resource. The names are part of the JSON output; later versions may add some.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum ResourceKind {
     Node,
     /// An existing machine, apart from its node.

@@ -24,6 +24,23 @@ mod tls;
 pub use client::Client;
 pub use endpoint::{Credentials, Endpoint};
 pub use error::Error;
-pub use muster_api as api;
-pub use muster_task as task;
-pub use muster_types::{ClusterName, GroupName, Redacted};
+pub use muster_types::{ClusterName, GroupName, KeptItem, NodeName, Phase, Redacted, ResourceKind, Timestamp};
+
+/// The types of status, events and errors.
+pub mod api {
+    pub use muster_api::{
+        ApiError, Condition, Event, EventBody, Health, HealthReport, HealthState, LogStream, NodeStatus,
+        OrderingProcess, PeerReport, Role, ServiceStatus, ServiceVoter, StatusDocument, StepOutcome, VolumeStatus,
+        WorkerState,
+    };
+}
+
+/// The types of tasks and schedules.
+pub mod task {
+    pub use muster_task::{
+        Attach, Batch, CancelRequest, Container, DataError, DataFile, Dependency, DependsOn, Failure, ForecastView,
+        ItemCounts, Items, Limit, LogEvent, Outcome, Output, Progress, QueueName, QueueStats, Resources, RetryRule,
+        RunId, RunView, ScheduleRequest, ScheduleView, SpecError, Stream, TaskId, TaskPage, TaskSet, TaskSpec,
+        TaskState, TaskView, Tasks, WorkerId, WorkerView,
+    };
+}

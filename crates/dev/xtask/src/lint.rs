@@ -24,6 +24,11 @@ pub(crate) fn clippy() -> Result<()> {
     run(clippy)
 }
 
+/// In the workspace, the feature `exhaustive` hides what the client's users cannot compile.
+pub(crate) fn client() -> Result<()> {
+    run(cargo(&["clippy", "--package=muster-client", "--quiet", "--", "-D", "warnings"]))
+}
+
 /// A script that names no shell is checked as POSIX sh.
 pub(crate) fn shell() -> Result<()> {
     let shellcheck = workspace::root().join("target/tools/usr/bin/shellcheck");

@@ -39,7 +39,7 @@ pub(crate) fn lint() -> Result<()> {
     let start = Instant::now();
     // A failure is shown at once, since clippy may need some more minutes.
     let light = || run_steps(start, &LIGHT_LINTS).inspect_err(|error| say(&format!("{error:#}")));
-    shell::run_both(light, || run_steps(start, &[("clippy", lint::clippy)]))?;
+    shell::run_both(light, || run_steps(start, &[("clippy", lint::clippy), ("Rust client", lint::client)]))?;
     run_steps(start, &[("generated files and TypeScript", generate::check)])
 }
 

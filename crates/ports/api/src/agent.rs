@@ -17,6 +17,7 @@ pub const NO_QUEUE: &str = "-";
 
 /// The body of every response that reports an error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ApiError {
     pub code: String,
     pub message: String,
@@ -158,6 +159,7 @@ pub struct ConfigState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum StepOutcome {
     Pending,
     Running,
@@ -296,6 +298,7 @@ pub enum ApplyEvent {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum LogStream {
     Stdout,
     Stderr,
@@ -368,6 +371,7 @@ fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 
 /// The results of the last health checks that the owner requested.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct HealthReport {
     /// When they were run.
     pub at: Timestamp,

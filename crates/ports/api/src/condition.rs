@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The health of one resource of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Condition {
     pub kind: ResourceKind,
     /// Unique within its kind.
@@ -31,6 +32,7 @@ pub struct Condition {
 /// Ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum HealthState {
     Healthy,
     /// Stopped or drained on request.

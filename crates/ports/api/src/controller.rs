@@ -48,6 +48,7 @@ impl std::fmt::Display for Permission {
 /// A set of permissions for an operator. Roles are not ordered: no role includes another one by definition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Role {
     /// For workers: someone who takes over a worker's machine gets only its tasks.
     Work,
@@ -102,6 +103,7 @@ impl std::str::FromStr for Role {
 
 /// The response to `GET /api/v1/health`: shows that the controller responds, and how it identified the client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Health {
     /// The version of the program.
     pub version: String,

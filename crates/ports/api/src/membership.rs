@@ -269,6 +269,7 @@ pub struct MonitorEvent {
 /// Counts of what the other members of the gossip report about one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[schemars(rename = "Testimony")] // the name in the published schema
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct PeerReport {
     /// Other nodes whose agents responded and take part in the gossip.
     pub asked: usize,

@@ -12,6 +12,7 @@ pub const STATUS_VERSION: u32 = 1;
 
 /// The status of a cluster: its nodes, and all its other resources.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct StatusDocument {
     pub version: u32,
     pub cluster: ClusterName,
@@ -44,6 +45,7 @@ pub struct StatusDocument {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct NodeStatus {
     pub name: NodeName,
     pub group: GroupName,
@@ -78,6 +80,7 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "NodeWorkerState")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum WorkerState {
     Off,
     Running,
@@ -94,6 +97,7 @@ impl WorkerState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ServiceStatus {
     pub name: String,
     /// `command`, `daemon`, `unit`, `ocf` or `container`.
@@ -116,6 +120,7 @@ pub struct ServiceStatus {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ServiceVoter {
     pub node: String,
     /// `leader`, `follower` or `missing`.
@@ -124,6 +129,7 @@ pub struct ServiceVoter {
 
 /// The name of its condition is `NAME@NODE`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct VolumeStatus {
     pub name: String,
     pub node: NodeName,

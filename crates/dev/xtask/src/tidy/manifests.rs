@@ -104,6 +104,7 @@ mod tests {
         let built: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
         let own: Vec<_> = built.iter().copied().filter(|name| name.starts_with("muster")).collect();
         assert_eq!(own, ["muster-api", "muster-client", "muster-task", "muster-types"]);
+        assert!(!tree.contains("exhaustive"), "users would get exhaustive types:\n{tree}");
         assert!(["nix", "axum", "rusqlite"].iter().all(|name| !built.contains(name)), "{tree}");
         assert!(!tree.lines().any(|line| line.starts_with("hyper") && line.contains("server")), "{tree}");
     }

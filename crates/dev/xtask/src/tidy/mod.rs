@@ -1,5 +1,6 @@
 //! Checks conventions that the compiler does not: reads the whole project and reports all violations.
 
+mod client_types;
 mod cycles;
 mod early_returns;
 mod links;
@@ -28,6 +29,7 @@ pub(crate) fn check() -> Result<()> {
     let sources = read("rs")?;
     let mut complaints = sources::complaints(&sources);
     complaints.extend(early_returns::complaints(&sources)?);
+    complaints.extend(client_types::complaints(&sources)?);
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);

@@ -13,6 +13,7 @@ pub const EVENT_VERSION: u32 = 1;
 
 /// An event of a run: a line of `--jsonl`, and of the output of `muster logs` without a node.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Event {
     /// Version of the format.
     pub v: u32,
@@ -24,12 +25,12 @@ pub struct Event {
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum EventBody {
-    RunStarted {
-        cluster: ClusterName,
-        command: String,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    RunStarted { cluster: ClusterName, command: String },
     /// The number of nodes for each action of the run.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Planned {
         create: usize,
         start: usize,
@@ -42,6 +43,7 @@ pub enum EventBody {
         changes: Vec<String>,
     },
     /// Who started the run, and the hash of its plan; empty if it has none.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Ordered {
         by: String,
         plan: String,
@@ -50,13 +52,10 @@ pub enum EventBody {
         process: Option<OrderingProcess>,
     },
     /// The planned action for a node, and the reason.
-    Decided {
-        node: NodeName,
-        verb: String,
-        reason: String,
-        machine: Option<MachineId>,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Decided { node: NodeName, verb: String, reason: String, machine: Option<MachineId> },
     /// The result of an order to the provider.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Called {
         /// `destroy`, `create web-1 (TOKEN)`.
         order: String,
@@ -66,6 +65,7 @@ pub enum EventBody {
         duration_ms: u64,
     },
     /// A provider has checked a condition for creating machines, and it holds; or the `cluster_health` of a recipe has passed.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Checked {
         /// For the topic `cluster`: the group.
         provider: String,
@@ -74,6 +74,7 @@ pub enum EventBody {
         found: String,
     },
     /// An image is being built; nodes that need it are waiting.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Image {
         image: String,
         /// `installing 34 packages`; empty when it is finished.
@@ -81,17 +82,13 @@ pub enum EventBody {
         detail: String,
     },
     /// Recorded before the provider is called.
-    Intent {
-        node: NodeName,
-        action: String,
-        token: String,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Intent { node: NodeName, action: String, token: String },
     /// The result of the action was recorded.
-    Recorded {
-        node: NodeName,
-        action: String,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Recorded { node: NodeName, action: String },
     /// A node has changed its phase, or what it waits for.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Phase {
         node: NodeName,
         phase: Phase,
@@ -101,6 +98,7 @@ pub enum EventBody {
         reason: String,
     },
     /// The progress of a step of a node's configuration.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Step {
         node: NodeName,
         step: String,
@@ -113,40 +111,27 @@ pub enum EventBody {
         timeout_ms: Option<u64>,
     },
     /// A line of output from a step of a node's configuration.
-    Output {
-        node: NodeName,
-        step: String,
-        stream: LogStream,
-        text: String,
-    },
-    Warning {
-        node: Option<NodeName>,
-        message: String,
-    },
-    Failed {
-        node: Option<NodeName>,
-        step: Option<String>,
-        message: String,
-        log: Vec<String>,
-        hint: String,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Output { node: NodeName, step: String, stream: LogStream, text: String },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Warning { node: Option<NodeName>, message: String },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    Failed { node: Option<NodeName>, step: Option<String>, message: String, log: Vec<String>, hint: String },
     /// The health of a resource has changed. It belongs to no run.
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Health {
         condition: Condition,
         /// Null if the resource was not observed before.
         previous: Option<HealthState>,
     },
     /// The last event of a run; `exit` is the exit code.
-    RunFinished {
-        exit: u8,
-        ready: usize,
-        total: usize,
-        duration_ms: u64,
-    },
+    #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+    RunFinished { exit: u8, ready: usize, total: usize, duration_ms: u64 },
 }
 
 /// The process that has started a run.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct OrderingProcess {
     pub pid: u32,
     /// The name under which it holds the lease, such as `muster up`.
