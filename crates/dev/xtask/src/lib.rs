@@ -6,6 +6,7 @@
 mod generate;
 mod layers;
 pub mod lint;
+pub mod linted;
 pub mod out;
 pub mod page;
 pub mod setup;

@@ -16,17 +16,12 @@ pub(crate) fn format() -> Result<()> {
     run(cargo(&["fmt", "--all", "--check"]))
 }
 
-pub(crate) fn clippy() -> Result<()> {
-    let mut clippy = cargo(&["clippy", "--workspace", "--features=muster/azblob,muster/gcs"]);
-    // `--all-targets` would check libraries without unit tests a second time, as benchmarks.
-    clippy.args(["--lib", "--bins", "--tests", "--examples"]);
-    clippy.args(["--quiet", "--keep-going", "--", "-D", "warnings"]);
-    run(clippy)
-}
-
-/// In the workspace, the feature `exhaustive` hides what the client's users cannot compile.
-pub(crate) fn client() -> Result<()> {
-    run(cargo(&["clippy", "--package=muster-client", "--quiet", "--", "-D", "warnings"]))
+/// Checks the code that the workspace's features hide: the optional storage systems, and the client as its users get it.
+pub(crate) fn other_features() -> Result<()> {
+    let clippy =
+        |arguments: &[&str]| run(cargo(&[&["clippy", "--quiet"], arguments, &["--", "-D", "warnings"]].concat()));
+    clippy(&["--package=muster-storage", "--features=azblob,gcs"])?;
+    clippy(&["--package=muster-client"])
 }
 
 /// A script that names no shell is checked as POSIX sh.

@@ -7,7 +7,7 @@ use clap::ValueEnum as _;
 
 use crate::out::{say, seconds};
 use crate::test::{self, Area};
-use crate::{generate, layers, lint, setup, shell, tidy};
+use crate::{generate, layers, lint, linted, setup, shell, tidy};
 
 /// A step: its name and function.
 type Step = (&'static str, fn() -> Result<()>);
@@ -16,7 +16,7 @@ const CHECK: [Step; 5] = [
     ("format", lint::format),
     ("layers", layers::check),
     ("tidy", tidy::check),
-    ("clippy", lint::clippy),
+    ("build and clippy", linted::build_all),
     ("tests", || test::run_areas(&[Area::Basic], false)),
 ];
 
@@ -39,7 +39,9 @@ pub(crate) fn lint() -> Result<()> {
     let start = Instant::now();
     // A failure is shown at once, since clippy may need some more minutes.
     let light = || run_steps(start, &LIGHT_LINTS).inspect_err(|error| say(&format!("{error:#}")));
-    shell::run_both(light, || run_steps(start, &[("clippy", lint::clippy), ("Rust client", lint::client)]))?;
+    shell::run_both(light, || {
+        run_steps(start, &[("build and clippy", linted::build_all), ("other features", lint::other_features)])
+    })?;
     run_steps(start, &[("generated files and TypeScript", generate::check)])
 }
 

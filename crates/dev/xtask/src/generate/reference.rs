@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::linted::with_lints;
 use crate::shell::{cargo, command, read};
 
 pub(super) fn command_line() -> Result<String> {
@@ -81,7 +82,7 @@ fn muster(arguments: &[&str]) -> Result<std::process::Command> {
 
 fn build() -> Result<PathBuf> {
     let one_test = ["test", "--workspace", "--test", "cluster", "--no-run", "--quiet"];
-    let messages = read(cargo(&[&one_test[..], &["--message-format=json-render-diagnostics"]].concat()))?;
+    let messages = read(with_lints(cargo(&[&one_test[..], &["--message-format=json-render-diagnostics"]].concat())))?;
     let is_muster = |message: &Value| {
         message["reason"] == "compiler-artifact"
             && message["target"]["name"] == "muster"

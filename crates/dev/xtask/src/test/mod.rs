@@ -12,6 +12,7 @@ use serde_json::Value;
 
 pub(crate) use self::areas::Area;
 use self::report::Report;
+use crate::linted::with_lints;
 use crate::out::say;
 use crate::setup::{self, RaisedLimits};
 use crate::shell::{self, cargo, command};
@@ -134,7 +135,7 @@ fn run_chosen(arguments: &[OsString], no_skips: bool) -> Result<()> {
     // Without their output, the report could not tell why tests have failed.
     if listed.is_none() || arguments.iter().any(|argument| argument == "--nocapture") {
         say("these arguments need `cargo test`, where a test that cannot run counts as failed");
-        let mut tests = cargo(&["test", "--no-fail-fast"]);
+        let mut tests = with_lints(cargo(&["test", "--no-fail-fast"]));
         tests.args(arguments);
         return shell::run(tests);
     }
@@ -162,7 +163,7 @@ fn choosing_programs(arguments: &[OsString]) -> Vec<OsString> {
 
 /// Builds the selected tests, and returns their programs and names. `None` if nextest does not know the arguments.
 fn list(arguments: &[OsString]) -> Result<Option<Vec<(String, String)>>> {
-    let mut list = setup::NEXTEST.command(&["list", "--message-format=json"]);
+    let mut list = with_lints(setup::NEXTEST.command(&["list", "--message-format=json"]));
     let output = list.args(arguments).stderr(Stdio::inherit()).output().context("cannot start nextest")?;
     if output.status.code().is_some_and(|code| ARGUMENTS_REFUSED.contains(&code)) {
         return Ok(None);
@@ -182,7 +183,7 @@ fn runner(profile: &str) -> Command {
     // More than there are processors, since many tests wait for timers of real servers.
     let usual = std::thread::available_parallelism().map_or(1, usize::from) + 6;
     let threads = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"].iter().find_map(|name| std::env::var(name).ok());
-    let mut tests = setup::NEXTEST.command(&["run", "--no-tests=warn", "--profile", profile]);
+    let mut tests = with_lints(setup::NEXTEST.command(&["run", "--no-tests=warn", "--profile", profile]));
     tests.env("NEXTEST_TEST_THREADS", threads.unwrap_or_else(|| usual.to_string()));
     // Python would compile the libraries of the tests again at each start.
     tests.env_remove("PYTHONDONTWRITEBYTECODE");
