@@ -11,12 +11,18 @@ const FOLD: &[&str] = &["-Wl,--icf=all"];
 /// Tests start the debug build thousands of times, and relocating it would take half of each start. With `-static`
 /// instead of the second option, each backtrace would first sort the unwind tables.
 const FIXED_ADDRESS: &[&str] = &["-no-pie", "-Wl,--no-dynamic-linker"];
+/// Stores the relocations as a bitmap instead of a table.
+const PACKED_RELOCATIONS: &[&str] = &["-Wl,-z,pack-relative-relocs"];
+/// A static program relocates itself, and with an older glibc would crash on packed relocations.
+const GLIBC_CHECK: &str = "#include <features.h>\n#if !__GLIBC_PREREQ(2, 36)\n#error\n#endif\n";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     let is_static = var("CARGO_ENCODED_RUSTFLAGS")?.contains("+crt-static");
     if is_static && var("PROFILE")? == "debug" {
         link_with(FIXED_ADDRESS)?;
+    } else if is_static && libc_unpacks_relocations()? {
+        link_with(PACKED_RELOCATIONS)?;
     }
     link_with(FOLD)
 }
@@ -28,6 +34,14 @@ fn link_with(options: &[&str]) -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(())
+}
+
+/// Asks the C compiler that links the program, which has the target's library also in a cross build.
+fn libc_unpacks_relocations() -> Result<bool, Box<dyn Error>> {
+    let source = format!("{}/glibc.c", var("OUT_DIR")?);
+    File::create(&source)?.write_all(GLIBC_CHECK.as_bytes())?;
+    let compiler = var("RUSTC_LINKER").unwrap_or_else(|_| "cc".to_owned());
+    Ok(Command::new(compiler).args(["-E", &source]).output().is_ok_and(|output| output.status.success()))
 }
 
 /// Links an empty program with the settings of this build.

@@ -10,7 +10,10 @@ use muster_testkit::{Running, Sandbox, figure, guide, program, require_nodes};
 use tempfile::TempDir;
 
 const QUICKSTART: &str = include_str!("../../../../examples/quickstart.yaml");
+const INSTALL_PAGE: &str = include_str!("../../../../docs/getting-started/install.md");
 const DEBIAN: &str = "cluster: deb\ngroups: { n: { image: debian-12 } }\n";
+/// `up` copies the program to every host.
+const RELEASE_BYTES_MAX: u64 = 56_000_000;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -41,8 +44,7 @@ fn packaged(folder: &Path) -> PathBuf {
 
 /// Like a user who only knows the address of the repository, and so lacks the project's settings.
 fn installed_by_cargo(folder: &Path) -> PathBuf {
-    let page = include_str!("../../../../docs/getting-started/install.md");
-    let line = page.lines().find(|line| line.contains("cargo install") && line.contains("ADDRESS")).unwrap();
+    let line = INSTALL_PAGE.lines().find(|line| line.contains("cargo install") && line.contains("ADDRESS")).unwrap();
     let source = format!("file://{}", fs_err::canonicalize(root()).unwrap().display());
     let mut cargo = Command::new("sh");
     cargo.args(["-c", &format!("{} --root .", line.replace("ADDRESS", &source))]).current_dir(folder);
@@ -52,6 +54,12 @@ fn installed_by_cargo(folder: &Path) -> PathBuf {
     }
     done(&mut cargo);
     folder.join("bin/muster")
+}
+
+fn check_size(program: &Path) {
+    let bytes = fs_err::metadata(program).unwrap().len();
+    figure("installed_mb", bytes.div_ceil(1_000_000));
+    assert!(bytes <= RELEASE_BYTES_MAX, "{} has {bytes} bytes", program.display());
 }
 
 fn brings_up_clusters(program: &Path) {
@@ -81,7 +89,7 @@ fn cargo_installs_from_the_repository() {
     let (folder, start) = (TempDir::new().unwrap(), Instant::now());
     let program = installed_by_cargo(folder.path());
     figure("cargo_install_s", start.elapsed().as_secs());
-    figure("installed_mib", fs_err::metadata(&program).unwrap().len() >> 20);
+    check_size(&program);
     brings_up_clusters(&program);
 }
 
@@ -95,8 +103,18 @@ fn dist_makes_signed_packages_that_work() {
     bash.env("CHECKOUT", root()).env("PROGRAM", program!()).current_dir(&folder);
     Running::start(bash).wait_within(Duration::from_mins(40)).success();
 
-    brings_up_clusters(&folder.path().join("deb/usr/bin/muster"));
-    brings_up_clusters(&folder.path().join("venv/bin/muster"));
+    for program in ["deb/usr/bin/muster", "venv/bin/muster"].map(|path| folder.path().join(path)) {
+        check_size(&program);
+        brings_up_clusters(&program);
+    }
+}
+
+#[test]
+fn the_command_to_install_has_the_flags_of_a_clone() {
+    let settings: toml::Table = toml::from_str(include_str!("../../../../.cargo/config.toml")).unwrap();
+    let flags = settings["target"].as_table().unwrap().values().next().unwrap()["rustflags"].as_array().unwrap();
+    let flags: Vec<&str> = flags.iter().filter_map(toml::Value::as_str).collect();
+    assert!(INSTALL_PAGE.contains(&format!("RUSTFLAGS='{}'", flags.join(" "))), "{flags:?}");
 }
 
 #[test]
