@@ -34,7 +34,6 @@ fn run(script: &str, arguments: &[&str]) {
 }
 
 #[test]
-#[ignore = "soak web"]
 fn operators_manage_a_cluster_in_the_browser() {
     run("test/journey.js", &[]);
 }
