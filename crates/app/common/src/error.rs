@@ -197,6 +197,9 @@ impl From<muster_pki::named::CaError> for Failure {
 
 impl From<muster_pki::PkiError> for Failure {
     fn from(error: muster_pki::PkiError) -> Self {
+        if let muster_pki::PkiError::Store(error) = error {
+            return error.into();
+        }
         let hint = error.hint().to_owned();
         Self::of(error, hint, ExitStatus::FAILED)
     }

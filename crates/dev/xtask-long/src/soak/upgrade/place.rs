@@ -236,8 +236,12 @@ impl UpgradeSetup {
         ensure!(down["counts"]["removed"] == count, "`down` did not remove {count} nodes: {down:#}");
         ensure!(down["leftovers"].as_array().is_some_and(Vec::is_empty), "`down` has left something: {down:#}");
         let left = self.before.difference(&self.sandbox.traces());
-        // Network links of the machine may belong to others. The conversion of the state keeps a copy for the user.
-        let is_expected = |line: &String| line[2..].starts_with("link ") || line.contains("/muster/before-format-");
+        // Network links of the machine may belong to others. The conversion of the state keeps a copy for the user,
+        // and operators outlast clusters.
+        let is_of_state = |line: &String| {
+            ["/muster/before-format-", "/state/muster/controller"].iter().any(|path| line.contains(path))
+        };
+        let is_expected = |line: &String| line[2..].starts_with("link ") || is_of_state(line);
         let left: Vec<String> = left.into_iter().filter(|line| !is_expected(line)).collect();
         ensure!(left.is_empty(), "something is left on the machine:\n{}", left.join("\n"));
         Ok(())
