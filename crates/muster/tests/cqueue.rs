@@ -163,7 +163,7 @@ const IMAGE: &str = "cd / && tar -c bin lib lib64 usr/lib64 usr/bin/echo usr/lib
     usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2 | docker import - ubuntu";
 
 #[test]
-#[ignore = "soak broker"]
+#[ignore = "soak tasks"]
 fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
     require_nodes();
     let setup = Sandbox::new(program!()).with_images();
@@ -221,7 +221,7 @@ fn hand_in(address: &str, folder: &str, wanted: u64, accepted: &AtomicU64) -> Ve
 }
 
 #[test]
-#[ignore = "soak broker"]
+#[ignore = "soak tasks"]
 fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
     let (mut rabbit, mut redis) = (Server::rabbitmq(None), Server::redis(None));
     let tasks: u64 = count(100, 1500);

@@ -15,7 +15,7 @@ use xtask::setup::RaisedLimits;
 enum Command {
     /// Run a benchmark, and write the results to docs/BENCH.md
     Bench(bench::Args),
-    /// Run tests at full counts, and write the results to docs/FAULTS.md
+    /// Run tests at full counts, and write the results to docs/development/soaks.md
     Soak(soak::Args),
     /// Build the release files: a tarball, a Debian package, checksums, and a bill of materials
     Dist(dist::Args),

@@ -43,9 +43,22 @@ pub(crate) struct Args {
     /// Run with uncommitted changes; the commit is then marked with `+`
     #[arg(long)]
     allow_dirty: bool,
+    /// Run nothing, but forget the earlier failures on this commit, whose cause has been found; `--part` selects some
+    #[arg(long, value_name = "COMMIT", conflicts_with_all = ["all", "resume", "released"])]
+    explained: Option<String>,
     /// Run nothing, but list the soaks that have not passed, or whose code has changed since
     #[arg(long, exclusive = true)]
     stale: bool,
+}
+
+impl Args {
+    fn soak(&self) -> Result<&'static Soak> {
+        self.name.as_deref().and_then(soaks::find).context("clap knows the names")
+    }
+
+    fn selects(&self, part: &str) -> bool {
+        self.part.is_empty() || self.part.iter().any(|text| part.contains(text))
+    }
 }
 
 /// The smallest piece of a soak that can be run and recorded alone.
@@ -61,9 +74,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.stale {
         return list_stale();
     }
+    if let Some(commit) = &args.explained {
+        return explain(args.soak()?, commit, args);
+    }
     let _limits = RaisedLimits::raise()?;
     if !args.all {
-        return run_soak(args.name.as_deref().and_then(soaks::find).context("clap knows the names")?, args);
+        return run_soak(args.soak()?, args);
     }
 
     let mut chosen = Vec::new();
@@ -87,6 +103,20 @@ fn list_stale() -> Result<()> {
     for line in soaks::stale::list()? {
         say(&line);
     }
+    Ok(())
+}
+
+fn explain(soak: &Soak, commit: &str, args: &Args) -> Result<()> {
+    let recorder = Recorder { soak: soak.name, commit: commit.to_owned() };
+    let mut count = 0;
+    recorder.update(|record| count = record.explain(commit, |part| args.selects(part)))?;
+    ensure!(
+        count > 0,
+        "`{}` has no such earlier failure\nhint: copy the commit from {}, and run a part that has just failed again first",
+        soak.name,
+        soaks::page::PATH
+    );
+    say(&format!("{}: failures that are now explained: {count}", soak.name));
     Ok(())
 }
 
@@ -139,7 +169,7 @@ fn select(args: &Args, all: &[String], record: &Record) -> Result<Vec<String>> {
         ensure!(is_known, "no part has `{text}` in its name; the parts are:\n  {}", all.join("\n  "));
     }
 
-    let named = all.iter().filter(|name| args.part.is_empty() || args.part.iter().any(|text| name.contains(text)));
+    let named = all.iter().filter(|name| args.selects(name));
     Ok(named.filter(|name| !(args.resume && record.part_has_passed(name))).cloned().collect())
 }
 

@@ -8,7 +8,7 @@ use xtask::shell::{command, read};
 pub(crate) fn commit() -> Result<String> {
     let id = read(command("git", &["rev-parse", "--short=10", "HEAD"]))?;
     // Another soak may be writing the next version of its page.
-    let figures = [":!docs/BENCH.md", ":!docs/FAULTS.md", ":!docs/.FAULTS.md.*", ":!docs/soaks"];
+    let figures = [":!docs/BENCH.md", ":!docs/development/soaks.md", ":!docs/development/.soaks.md.*", ":!docs/soaks"];
     let changed = read(command("git", &[&["status", "--porcelain", "--", "."][..], &figures].concat()))?;
     Ok(format!("{}{}", id.trim(), if changed.trim().is_empty() { "" } else { "+" }))
 }

@@ -45,7 +45,7 @@ enum Command {
     Verify,
     /// Run a benchmark, and write the results to docs/BENCH.md
     Bench(Passed),
-    /// Run tests at full counts, and write the results to docs/FAULTS.md
+    /// Run tests at full counts, and write the results to docs/development/soaks.md
     Soak(Passed),
     /// Build the release files: a tarball, a Debian package, checksums, and a bill of materials
     Dist(Passed),

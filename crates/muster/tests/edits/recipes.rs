@@ -14,7 +14,7 @@ const LIST: &str = "known-recipe-failures.toml";
 macro_rules! since {
     ($release:literal: $($recipe:ident)*) => {
         $(#[test]
-        #[ignore = "soak recipe-edits"]
+        #[ignore = "soak edits"]
         fn $recipe() {
             assert_fails_only_as_known(stringify!($recipe), $release, "edit,remove,upgrade");
         })*
@@ -29,32 +29,32 @@ since! {
 
 /// It has no variables to edit.
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn dataavenue() {
     assert_fails_only_as_known("dataavenue", "ad2c402", "remove,upgrade");
 }
 
 /// All scenarios together would take too long for these two recipes.
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn galaxy_edits() {
     assert_fails_only_as_known("galaxy", "ad2c402", "edit,upgrade");
 }
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn galaxy_removal() {
     assert_fails_only_as_known("galaxy", "ad2c402", "remove");
 }
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn kubernetes_edits() {
     assert_fails_only_as_known("kubernetes", "ad2c402", "edit,upgrade");
 }
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn kubernetes_removal() {
     assert_fails_only_as_known("kubernetes", "ad2c402", "remove");
 }

@@ -29,7 +29,7 @@ const REPAIRED: &[&str] = &[
 ];
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn repaired_failures_stay_away_and_known_ones_show() {
     replay(REPAIRED, |entry| !entry.slow);
 }
@@ -70,14 +70,14 @@ const LASTING_EFFECTS: &[&str] = &[
 ];
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn lasting_effects_are_undone_or_listed() {
     let sequences: Vec<Sequence> = LASTING_EFFECTS.iter().copied().map(Sequence::parse).collect();
     assert_all_known(&run_all(|number| sequences.get(number).cloned()));
 }
 
 #[test]
-#[ignore = "soak recipe-edits"]
+#[ignore = "soak edits"]
 fn slow_repaired_failures_stay_away_and_known_ones_show() {
     let sequences = [
         "used: up shop=1; fail:shop",
@@ -96,7 +96,7 @@ fn slow_repaired_failures_stay_away_and_known_ones_show() {
 macro_rules! parts {
     ($($name:ident: $letters:expr,)*) => {
         $(#[test]
-        #[ignore = "soak recipe-edits"]
+        #[ignore = "soak edits"]
         fn $name() {
             set_change_and_remove_every_setting(&$letters);
         })*

@@ -160,7 +160,7 @@ impl Probe for Servers {
 }
 
 #[tokio::test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 async fn the_provider_keeps_the_contract() {
     let (sandbox, link) = super::edits::with_image();
     let images = muster_testkit::guide::shell(&sandbox, "printf %s \"$MUSTER_IMAGES\"").wait().stdout;

@@ -63,7 +63,7 @@ fn apply(sandbox: &Sandbox, file: &str, options: &[&str]) -> Running {
 }
 
 #[test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 fn a_machine_follows_the_file_until_its_disk_is_written() {
     let (sandbox, link) = with_all_images();
     let (_inside, machine, mut original) = (link.server.enter(), FirstStage(&link, 1), None);
@@ -97,7 +97,7 @@ fn a_machine_follows_the_file_until_its_disk_is_written() {
 }
 
 #[test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 fn no_edit_writes_a_disk_again() {
     let (sandbox, link) = with_all_images();
     let (_inside, machine) = (link.server.enter(), FirstStage(&link, 1));
@@ -132,7 +132,7 @@ fn no_edit_writes_a_disk_again() {
 }
 
 #[test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 fn two_clusters_share_a_card_but_no_subnet_and_no_machine() {
     let (sandbox, link) = with_image();
     let _inside = link.server.enter();
@@ -160,7 +160,7 @@ fn two_clusters_share_a_card_but_no_subnet_and_no_machine() {
 }
 
 #[test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 fn an_installer_is_armed_only_while_its_run_lasts() {
     let (sandbox, link) = with_image();
     let (_inside, machine) = (link.server.enter(), FirstStage(&link, 1));
@@ -204,7 +204,7 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
 }
 
 #[test]
-#[ignore = "soak metal-scripted"]
+#[ignore = "soak metal"]
 fn a_router_admits_nobody_also_after_its_removal() {
     let script = muster_testkit::guide::scripts(&["recipes/site/functions", "metal/router"]);
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/../adapters/providers/metal/src/node_network");

@@ -8,7 +8,7 @@ use super::soaks::{OWN_DHCP, with_file};
 use super::*;
 
 #[test]
-#[ignore = "soak metal-rack"]
+#[ignore = "soak metal"]
 fn the_right_volume_gets_the_system_and_boots_before_an_older_one() {
     let file =
         format!("{HEAD}, {OWN_DHCP}, disk: smallest }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "ipmi", ""));
@@ -42,7 +42,7 @@ fn the_right_volume_gets_the_system_and_boots_before_an_older_one() {
 }
 
 #[test]
-#[ignore = "soak metal-rack"]
+#[ignore = "soak metal"]
 fn a_diskless_node_uses_a_vlan_and_the_head_as_its_gateway_and_both_are_edited() {
     let file = format!(
         "{HEAD}, {OWN_DHCP}, gateway: 10.93.0.5 }}
@@ -99,7 +99,7 @@ groups:
 }
 
 #[test]
-#[ignore = "soak metal-rack"]
+#[ignore = "soak metal"]
 fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
     let file = format!("{HEAD}, {OWN_DHCP} }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "redfish", ""));
     let owner = with_file(&file, "--machine bios,memory=2048,order=disk");
@@ -142,7 +142,7 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
 }
 
 #[test]
-#[ignore = "soak metal-rack"]
+#[ignore = "soak metal"]
 fn debian_13_gets_the_time_from_the_head_and_a_takeover_finds_secrets_and_missed_edits() {
     let file = format!(
         "{HEAD}, {OWN_DHCP}, dns: 10.93.0.53 }}

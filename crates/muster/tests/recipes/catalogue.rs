@@ -258,7 +258,7 @@ mod debian_13 {
             const TESTED: &[&str] = &[$(stringify!($recipe)),*];
 
             $(#[test]
-            #[ignore = "soak debian-13"]
+            #[ignore = "soak recipes"]
             fn $recipe() {
                 starts(stringify!($recipe));
             })*

@@ -80,11 +80,11 @@ impl Lab {
 }
 
 #[test]
-#[ignore = "soak postgresql"]
+#[ignore = "soak services"]
 fn no_row_is_lost_and_no_two_servers_run() {
     require_nodes();
     let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
-        skipped("`cargo xtask soak postgresql` builds the released program")
+        skipped("`cargo xtask soak services` builds the released program")
     };
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = folder.path().join("muster");
@@ -133,7 +133,7 @@ fn no_row_is_lost_and_no_two_servers_run() {
 }
 
 #[test]
-#[ignore = "soak postgresql"]
+#[ignore = "soak services"]
 fn the_guide_works_with_this_version_alone() {
     require_nodes();
     guide::run(&Sandbox::new(program!()).with_images(), GUIDE);

@@ -1,4 +1,4 @@
-//! Writes the record of a soak and docs/FAULTS.md while the soak runs, so that both are true whenever it is killed.
+//! Writes the record of a soak and the page of results while the soak runs, so that both are true whenever it is killed.
 
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::thread;
@@ -30,7 +30,6 @@ impl Recorder {
             Ok(Outcome::Passed)
         };
 
-        self.update(Record::archive_preparation)?;
         let run = observe(&self.commit, prepare, |run| self.update(|record| record.preparation = Some(run)))?;
         ensure!(run.outcome == Outcome::Passed, "`{}` could not be prepared, and is recorded as failed", self.soak);
         Ok(parts)
@@ -38,7 +37,7 @@ impl Recorder {
 
     pub(super) fn run(&self, part: &Part) -> Result<()> {
         say(&format!("{}: started", part.name));
-        self.update(|record| record.archive_part(&part.name))?;
+        self.update(|record| record.keep_failure(&part.name))?;
         let store = |run| self.update(|record| drop(record.parts.insert(part.name.clone(), Some(run))));
         let run = observe(&self.commit, &part.run, store)?;
         say(&format!("{}: {}, {} s", part.name, run.outcome.words(), run.seconds));

@@ -90,13 +90,15 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "edits",
-        what: "Runs 200 random sequences of edits with new seeds, in eight parts, on sandbox nodes and SSH hosts. \
-               Another part runs 12 on used hosts with nginx, PostgreSQL and cron. The \
-               edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
-               [known failures](development/testing-edits.md#known-failures).",
-        sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
+        what: "Runs 200 random sequences of edits with new seeds, in eight parts, on sandbox nodes and SSH hosts, and 12 on \
+               used hosts with nginx, PostgreSQL and cron (`random::`). The edited cluster is judged against a fresh \
+               cluster from the same file. Also runs the sequences of all known failures, and sequences that set, change \
+               and remove every setting (`sequences::`), and the scenarios `edit`, `remove` and `upgrade` of `muster \
+               recipe test` on all recipes but `slurm`, `jupyterhub` and `apptainer` (`recipes::`). It passes if all \
+               violations are [known failures](testing-edits.md#known-failures).",
+        sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS, &["crates/app/authoring", "recipes"]],
         // Each part runs several sequences at once.
-        work: Work::Tests(Tests::new("--workspace --test edits", &["random::"]).at_once(2)),
+        work: Work::Tests(Tests::new("--workspace --test edits", &["random::", "recipes::", "sequences::"]).at_once(2)),
     },
     Soak {
         name: "step-kills",
@@ -128,21 +130,19 @@ pub const SOAKS: &[Soak] = &[
         )),
     },
     Soak {
-        name: "bad-edits",
-        what: "Gives ten bad edits to five used hosts with nginx and PostgreSQL, under constant requests. Some show only after \
-               two seconds. Only the first host may fail, and all must answer afterwards. Other parts run \
-               `--limit` and rollbacks with failing hosts.",
-        sources: &[PROGRAM, HOSTS],
-        work: Work::Tests(
-            Tests::new("--workspace --test ssh_hosts", &["steps::late_failures::", "steps::urgent_fixes::"]).at_once(1),
-        ),
-    },
-    Soak {
         name: "rollouts",
         what: "Gives bad edits to ten web servers under constant requests, kills `up` at each stage, and blocks the \
-               agent's port. At most one node may fail a request, and all must end with their first snapshot.",
-        sources: &[PROGRAM, SANDBOX, EDITS],
-        work: Work::Tests(Tests::new("--workspace --test edits", &["rollouts::"]).at_once(1)),
+               agent's port. At most one node may fail a request, and all must end with their first snapshot. Gives ten \
+               bad edits to five used hosts with nginx and PostgreSQL; some show only after two seconds. Only the first \
+               host may fail, and all must answer afterwards. Other parts run `--limit` and rollbacks with failing hosts.",
+        sources: &[PROGRAM, SANDBOX, HOSTS, EDITS],
+        work: Work::Tests(
+            Tests::new(
+                "--workspace --test edits --test ssh_hosts",
+                &["rollouts::", "steps::late_failures::", "steps::urgent_fixes::"],
+            )
+            .at_once(1),
+        ),
     },
     Soak {
         name: "released-agents",
@@ -172,14 +172,6 @@ pub const SOAKS: &[Soak] = &[
         ),
     },
     Soak {
-        name: "recipe-edits",
-        what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on all recipes but \
-               `slurm`, `jupyterhub` and `apptainer`, the sequences of edits of all known failures, and sequences that set, change and remove \
-               every setting. It passes if all violations are known failures.",
-        sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS, &["crates/app/authoring", "recipes"]],
-        work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(2)),
-    },
-    Soak {
         name: "healing",
         what: "Kills compute nodes of a Slurm cluster one after the other under `muster serve` with its default \
                settings, and measures the time from the kill to `idle` in `sinfo`. Then a controller is disconnected \
@@ -199,11 +191,11 @@ pub const SOAKS: &[Soak] = &[
                scaling under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. \
                Also builds an image with software from PyPI, an archive and another apt repository, and recovers \
                Swarm and Kubernetes from the loss of their majority. Backs up, loses and restores six recipes. Uses \
-               notebooks in Chromium, and runs a job in a container.",
+               notebooks in Chromium, and runs a job in a container. Creates each built-in recipe on Debian 13 (`debian_13`).",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["web/test"]],
         work: Work::Tests(Tests::new(
             "--workspace --test recipes",
-            &["catalogue::", "backup_scenario::", "tools::", "administration::gislab_", "--skip", "debian_13"],
+            &["catalogue::", "backup_scenario::", "tools::", "administration::gislab_"],
         )),
     },
     Soak {
@@ -247,14 +239,8 @@ pub const SOAKS: &[Soak] = &[
         ])),
     },
     Soak {
-        name: "debian-13",
-        what: "Runs `muster recipe test --only create --image debian-13` for each built-in recipe.",
-        sources: &[PROGRAM, SANDBOX, RECIPES],
-        work: Work::Tests(Tests::new("--workspace --test recipes", &["debian_13"])),
-    },
-    Soak {
         name: "systems",
-        what: "On [imitations](development/testing.md#imitations) of Ubuntu, Rocky Linux and a hardened host, follows the guides \
+        what: "On [imitations](testing.md#imitations) of Ubuntu, Rocky Linux and a hardened host, follows the guides \
                to existing machines, Slurm and the baseline, with a password for sudo. On that of Ubuntu 24.04, restarts \
                each unit of four recipes while work runs. On virtual machines with the kernel's NFS, updates libc with \
                automatic restarts under a job.",
@@ -418,9 +404,17 @@ pub const SOAKS: &[Soak] = &[
                without any `up`. A machine with Secure Boot is installed while `up` is killed at each stage; a new \
                cluster must refuse its disk, and a second disk with data must stay identical. A diskless machine with \
                a TPM boots by proxyDHCP, takes a new image, and goes back. A machine without BMC, TPM and UEFI is \
-               discovered, woken by LAN, and enrolled again after a reset.",
+               discovered, woken by LAN, and enrolled again after a reset.\n\n\
+               In `rack::`, a UEFI machine with two volumes of one serial number and an older system is installed, and its \
+               state is restored from a backup. A diskless node uses a VLAN and the head as its gateway, and both networks \
+               are edited. A node keeps its data with a new network card, and after a lost state. With Debian 13, the head \
+               serves the time, and a takeover recovers a secret.\n\n\
+               With the real boot service and scripted machines, `contract::` runs the contract suite, and `edits::` edits \
+               the file at each stage of a boot. An order must end with a killed run.",
         sources: &[PROGRAM, METAL, &["recipes/slurm"]],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::"]).with_vms()),
+        work: Work::Tests(
+            Tests::new("--workspace --test metal", &["soaks::", "rack::", "contract::", "edits::"]).with_vms(),
+        ),
     },
     Soak {
         name: "installer",
@@ -434,22 +428,6 @@ pub const SOAKS: &[Soak] = &[
                 .with_packages(&["debian-installer-12-netboot-amd64"])
                 .with_vms(),
         ),
-    },
-    Soak {
-        name: "metal-rack",
-        what: "A UEFI machine with two volumes of one serial number and an older system is installed, and its state is \
-               restored from a backup. A diskless node uses a VLAN and the head as its gateway, and both networks are \
-               edited. A node keeps its data with a new network card, and after a lost state. With Debian 13, the head \
-               serves the time, and a takeover recovers a secret.",
-        sources: &[PROGRAM, METAL],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["rack::"]).with_vms()),
-    },
-    Soak {
-        name: "metal-scripted",
-        what: "Runs the contract suite, and edits the file at each stage of a boot, with the real boot service and \
-               scripted machines. An order must end with a killed run.",
-        sources: &[PROGRAM, METAL],
-        work: Work::Tests(Tests::new("--workspace --test metal", &["contract::", "edits::"])),
     },
     Soak {
         name: "containers",
@@ -558,23 +536,21 @@ pub const SOAKS: &[Soak] = &[
                its watchdog and itself. No two instances may run on running nodes, and exactly one afterwards. The \
                overlap is the time from the resumption of a frozen node to the last write of its old instance, which \
                writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a \
-               systemd unit, and a container of Docker behind HAProxy.",
-        sources: &[PROGRAM, SANDBOX, &["crates/muster/tests/services", "crates/core/failover", "recipes/balancer"]],
-        work: Work::Tests(Tests::new("--workspace --test services", &["faults", "unit", "haproxy"])),
-    },
-    Soak {
-        name: "postgresql",
-        what: "Follows the guide to PostgreSQL: Debian's unmodified unit on shared storage, with a floating address. \
-               The released program creates the cluster. A client commits numbered rows through `upgrade`, drains, \
+               systemd unit, and a container of Docker behind HAProxy.\n\n\
+               `postgresql::` follows the guide to PostgreSQL: Debian's unmodified unit on shared storage, with a floating \
+               address. The released program creates the cluster. A client commits numbered rows through `upgrade`, drains, \
                rolling reboots, `stop` and `start`, kills of the server, the agent and the node, and full and one-way \
                partitions. No acknowledged row may be lost, no two nodes may have processes in the data folder at \
                once, and planned work may cause no crash recovery.",
         sources: &[
             PROGRAM,
             SANDBOX,
-            &["crates/muster/tests/services", "crates/core/failover", "docs/guides/postgresql.md"],
+            &["crates/muster/tests/services", "crates/core/failover", "recipes/balancer", "docs/guides/postgresql.md"],
         ],
-        work: Work::Tests(Tests::new("--workspace --test services", &["postgresql::"]).with_released("9ac127e")),
+        work: Work::Tests(
+            Tests::new("--workspace --test services", &["faults", "unit", "haproxy", "postgresql::"])
+                .with_released("9ac127e"),
+        ),
     },
     Soak {
         name: "data",
@@ -609,9 +585,23 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "tasks",
         what: "Runs an array of tasks on two real workers while workers, the controller, or both are killed (SIGKILL) \
-               at random. Each item holds a lock while it runs. All must succeed, and none may find its lock taken.",
-        sources: &[CONTROLLER, TASKS, &["crates/muster/tests/controller"]],
-        work: Work::Tests(Tests::new("--workspace --test controller", &["tasks::killed"])),
+               at random. Submits tasks one after the other while RabbitMQ, Redis, the worker and the front end are \
+               killed. Each task holds a lock while it runs. All accepted tasks must succeed, and none may find its \
+               lock taken. A cluster of the recipe `cqueue` runs containers.",
+        sources: &[
+            CONTROLLER,
+            TASKS,
+            &[
+                "crates/muster/tests/controller",
+                "crates/muster/tests/cqueue.rs",
+                "crates/adapters/broker",
+                "crates/compat/cqueue",
+            ],
+        ],
+        work: Work::Tests(Tests::new(
+            "--workspace --test controller --test cqueue",
+            &["tasks::killed", "killed_servers", "a_cluster_of_the_recipe"],
+        )),
     },
     Soak {
         name: "controllers",
@@ -631,14 +621,6 @@ pub const SOAKS: &[Soak] = &[
         )),
     },
     Soak {
-        name: "broker",
-        what: "Submits tasks one after the other while RabbitMQ, Redis, the worker and the front end are killed \
-               (SIGKILL) at random. Each task holds a lock while it runs. All accepted tasks must succeed, and none \
-               may find its lock taken. A cluster of the recipe `cqueue` runs containers.",
-        sources: &[TASKS, &["crates/muster/tests/cqueue.rs", "crates/adapters/broker", "crates/compat/cqueue"]],
-        work: Work::Tests(Tests::new("--workspace --test cqueue", &["killed", "of_the_recipe"])),
-    },
-    Soak {
         name: "web",
         what: "Keeps the web interface open in Chromium for 4 minutes each: changing views, on the nodes, on the \
                events. A proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 \
@@ -655,7 +637,7 @@ pub const SOAKS: &[Soak] = &[
         name: "openstack",
         what: "Installs OpenStack's own Keystone, Nova, Neutron, Glance, Cinder and Placement from PyPI, with \
                machines in network namespaces as the hypervisor. Builds, scales, stops, starts, replaces, removes and \
-               sweeps clusters there, and runs the [guide](guides/openstack.md). Other tests run the contract suite \
+               sweeps clusters there, and runs the [guide](../guides/openstack.md). Other tests run the contract suite \
                and kill the engine in simulated time, while requests are lost, throttled, or take effect after a 504. \
                No node may have two servers, and no server, port, address, volume or security group may be left.",
         sources: &[
@@ -673,7 +655,7 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "plugins",
         what: "Kills the engine and a simulated plug-in whose cloud has no client tokens and lists late: no node may \
-               have two machines, and nothing may be left. With libvirt's daemon, runs the [guide](guides/plugins.md) \
+               have two machines, and nothing may be left. With libvirt's daemon, runs the [guide](../guides/plugins.md) \
                on Debian, and the contract suite on a small guest without an agent. Runs the contract suite against a \
                local server for CloudSigma. A controller must replace a silent machine of a plug-in that cannot \
                reboot it.",
@@ -714,7 +696,7 @@ pub const SOAKS: &[Soak] = &[
         name: "gossip",
         what: "Simulates up to 2,000 members in one process with random faults from a seed: packets are lost, and \
                members pause, join, leave and are disconnected, for a day of simulated time. Also decodes damaged \
-               packets. All times are simulated; [BENCH.md](BENCH.md#gossip) has measured ones.",
+               packets. All times are simulated; [BENCH.md](../BENCH.md#gossip) has measured ones.",
         sources: &[&["crates/core/gossip"]],
         // Only this crate is optimised: a release build of all dependencies takes longer than the tests.
         work: Work::Tests(Tests::new(

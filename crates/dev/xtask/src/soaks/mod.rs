@@ -10,7 +10,7 @@ pub use list::SOAKS;
 #[derive(Debug)]
 pub struct Soak {
     pub name: &'static str,
-    /// The description for docs/FAULTS.md.
+    /// The method, for docs/development/soaks.md.
     what: &'static str,
     /// Files and folders whose change makes a result stale, besides those that all soaks depend on.
     sources: &'static [&'static [&'static str]],

@@ -1,4 +1,4 @@
-//! Holds the latest run of each part of a soak and its earlier failures, as stored in `docs/soaks/NAME.json`.
+//! Holds the latest run of each part of a soak and its unexplained failures, as stored in `docs/soaks/NAME.json`.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -11,14 +11,6 @@ use crate::workspace;
 
 pub const FOLDER: &str = "docs/soaks";
 
-/// The name under which the preparation is listed among the parts.
-pub(super) const PREPARATION: &str = "installation and build";
-
-/// How many unsuccessful attempts of one part are kept in full.
-const ATTEMPTS_MAX: usize = 5;
-/// How many parts that the soak no longer has keep their attempts.
-const FORMER_PARTS_MAX: usize = 10;
-
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Record {
@@ -27,19 +19,9 @@ pub struct Record {
     pub preparation: Option<Run>,
     /// All parts by name, with `None` for those that have not run.
     pub parts: BTreeMap<String, Option<Run>>,
-    /// The failed and interrupted runs that later ones have replaced, keyed by part.
+    /// The failed runs that later ones have replaced, keyed by part. They stay until somebody has found their cause.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) earlier: BTreeMap<String, Attempts>,
-}
-
-/// The unsuccessful attempts of one part. The numbers include those that are no longer kept.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Attempts {
-    pub(super) failed: usize,
-    pub(super) interrupted: usize,
-    /// The oldest comes first.
-    pub(super) runs: Vec<Run>,
+    unexplained: BTreeMap<String, Vec<Run>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -99,25 +81,36 @@ impl Record {
     /// a failure stays until its part starts.
     pub fn begin(&mut self, all: &[String], selected: &[String]) {
         self.preparation = None;
-        self.retire_parts_except(all);
+
+        // Renaming a test must not hide its failure.
+        let former: Vec<String> = self.parts.keys().filter(|name| !all.contains(name)).cloned().collect();
+        for name in former {
+            self.keep_failure(&name);
+            self.parts.remove(&name);
+        }
+
         for name in all {
             let run = self.parts.entry(name.clone()).or_default();
             run.take_if(|run| run.outcome == Outcome::Passed && selected.contains(name));
         }
     }
 
-    /// Keeps the previous preparation if it was unsuccessful. Called before the next one is stored.
-    pub fn archive_preparation(&mut self) {
-        if let Some(run) = self.preparation.take() {
-            self.archive(PREPARATION, run);
+    /// Takes the latest run of a part away, and keeps it if it has failed. Called before the next one is stored.
+    pub fn keep_failure(&mut self, name: &str) {
+        let run = self.parts.get_mut(name).and_then(Option::take);
+        if let Some(run) = run.filter(|run| run.outcome == Outcome::Failed) {
+            self.unexplained.entry(name.to_owned()).or_default().push(run);
         }
     }
 
-    /// Keeps the previous run of a part if it was unsuccessful. Called before the next one is stored.
-    pub fn archive_part(&mut self, name: &str) {
-        if let Some(run) = self.parts.get_mut(name).and_then(Option::take) {
-            self.archive(name, run);
-        }
+    /// Forgets the replaced failures on `commit` of the parts that are selected, and returns their number.
+    pub fn explain(&mut self, commit: &str, is_selected: impl Fn(&str) -> bool) -> usize {
+        let before = self.unexplained().count();
+        self.unexplained.retain(|name, runs| {
+            runs.retain(|run| !(run.commit == commit && is_selected(name)));
+            !runs.is_empty()
+        });
+        before - self.unexplained().count()
     }
 
     pub fn has_passed(&self) -> bool {
@@ -149,39 +142,9 @@ impl Record {
         self.preparation.iter().chain(self.parts.values().flatten())
     }
 
-    fn archive(&mut self, name: &str, run: Run) {
-        if matches!(run.outcome, Outcome::Passed | Outcome::CouldNotRun) {
-            return;
-        }
-        let attempts = self.earlier.entry(name.to_owned()).or_default();
-        if run.outcome == Outcome::Failed {
-            attempts.failed += 1;
-        } else {
-            attempts.interrupted += 1;
-        }
-
-        attempts.runs.push(run);
-        if attempts.runs.len() > ATTEMPTS_MAX {
-            // An interruption says less than a failure, and must not displace one.
-            let interrupted = attempts.runs.iter().position(|run| run.outcome == Outcome::Interrupted);
-            attempts.runs.remove(interrupted.unwrap_or(0));
-        }
-    }
-
-    /// Renaming a test must not hide its failures, so the former parts with the latest attempts keep them.
-    fn retire_parts_except(&mut self, current: &[String]) {
-        let is_former = |name: &&String| !current.contains(name) && *name != PREPARATION;
-        let removed: Vec<String> = self.parts.keys().filter(is_former).cloned().collect();
-        for name in removed {
-            self.archive_part(&name);
-            self.parts.remove(&name);
-        }
-
-        let mut former: Vec<String> = self.earlier.keys().filter(is_former).cloned().collect();
-        former.sort_by_key(|name| self.earlier[name].runs.last().map(|run| &run.date));
-        for name in former.iter().rev().skip(FORMER_PARTS_MAX) {
-            self.earlier.remove(name);
-        }
+    /// The replaced failures, each with the name of its part.
+    pub(super) fn unexplained(&self) -> impl Iterator<Item = (&str, &Run)> {
+        self.unexplained.iter().flat_map(|(name, runs)| runs.iter().map(move |run| (name.as_str(), run)))
     }
 }
 
@@ -211,31 +174,33 @@ pub(super) mod tests {
     pub(in crate::soaks) fn repeated(outcomes: &[Outcome]) -> Record {
         let mut record = Record::default();
         for (seconds, &outcome) in (0..).zip(outcomes) {
-            record.archive_part("a");
+            record.keep_failure("a");
             record.parts.insert("a".to_owned(), Some(Run { seconds, ..run(outcome) }));
         }
         record
     }
 
     #[test]
-    fn all_unsuccessful_attempts_are_counted_and_the_latest_failures_are_kept() {
-        let record = repeated(&[&[Failed; 7][..], &[Interrupted, CouldNotRun, Passed, Passed]].concat());
+    fn of_the_earlier_runs_only_the_failures_stay() {
+        let record = repeated(&[Failed, Passed, Interrupted, CouldNotRun, Failed, Passed]);
         assert!(record.has_passed());
-
-        let attempts = &record.earlier["a"];
-        assert_eq!([attempts.failed, attempts.interrupted], [7, 1]);
-        assert_eq!(attempts.runs.iter().map(|run| run.seconds).collect::<Vec<_>>(), [2, 3, 4, 5, 6]);
+        assert_eq!(record.unexplained().map(|(_, run)| run.seconds).collect::<Vec<_>>(), [0, 4]);
     }
 
     #[test]
-    fn failures_of_the_preparation_and_of_the_latest_former_parts_are_kept() {
-        let mut record = Record { preparation: Some(run(Failed)), ..record(&[Some(Failed); FORMER_PARTS_MAX]) };
-        record.parts.insert("oldest".to_owned(), Some(Run { date: "2025-12-31".to_owned(), ..run(Failed) }));
-        record.archive_preparation();
+    fn a_failure_outlasts_its_part_until_it_is_explained() {
+        let mut record = record(&[Some(Failed), Some(Failed), Some(Passed)]);
         record.begin(&["renamed".to_owned()], &[]);
+        assert_eq!(record.explain("other", |_| true), 0);
+        assert_eq!(record.explain("abc", |name| name == "a"), 1);
+        assert_eq!(record.unexplained().map(|(name, _)| name).collect::<Vec<_>>(), ["b"]);
+    }
 
-        assert_eq!(record.earlier.len(), FORMER_PARTS_MAX + 1);
-        assert!(record.earlier.contains_key(PREPARATION) && !record.earlier.contains_key("oldest"));
+    #[test]
+    fn an_explanation_does_not_change_the_latest_result() {
+        let mut record = repeated(&[Failed, Failed]);
+        assert_eq!(record.explain("abc", |_| true), 1);
+        assert_eq!(record.summary(), "failed");
     }
 
     #[test]

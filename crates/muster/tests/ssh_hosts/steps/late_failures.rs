@@ -69,13 +69,13 @@ fn a_unit_that_the_edit_breaks_or_stops_runs_again_after_the_revert() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn ten_bad_edits_reach_one_of_five_hosts() {
     try_edits(5, &BAD_EDITS);
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn units_are_judged_however_they_start_and_end() {
     let mut lab = Lab::used(2);
     lab.sandbox = lab.sandbox.with_variable("MUSTER_ROLLOUT_WATCH", String::new());

@@ -50,7 +50,7 @@ fn a_withheld_password_returns_with_the_former_file() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn a_rollback_skips_hosts_with_faults_of_their_own() {
     let lab = Lab::new(3);
     for text in ["good", "harmful"] {
@@ -81,7 +81,7 @@ fn an_edit_of_a_failing_group_goes_to_one_node_first() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn a_rollback_keeps_the_current_port_of_a_host() {
     let lab = Lab::new(1);
     lab.up_with("files: { /etc/app: old }").success();
@@ -121,7 +121,7 @@ fn a_reboot_names_the_users_who_are_logged_in() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn limited_runs_are_targets_of_a_rollback_and_exclusions_outlast_a_revert() {
     let lab = Lab::new(3);
     for (text, limit) in [("first", "*"), ("fixed", "!web-3"), ("harmful", "!web-3")] {
@@ -139,7 +139,7 @@ fn limited_runs_are_targets_of_a_rollback_and_exclusions_outlast_a_revert() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn the_plan_asks_before_excluded_nodes_lose_logins_or_their_partners() {
     let lab = Lab::new(2);
     lab.muster("ca create site").success();
@@ -158,7 +158,7 @@ fn the_plan_asks_before_excluded_nodes_lose_logins_or_their_partners() {
 }
 
 #[test]
-#[ignore = "soak bad-edits"]
+#[ignore = "soak rollouts"]
 fn a_late_fault_of_one_host_does_not_undo_a_rollback() {
     let lab = Lab::new(3);
     for text in ["good", "harmful"] {

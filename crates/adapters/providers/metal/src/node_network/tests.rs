@@ -1,4 +1,4 @@
-//! Tests the files for a node's networks. The soak `metal-rack` runs them.
+//! Tests the files for a node's networks. The soak `metal` runs them.
 
 use super::*;
 use crate::file::settings::{read, tree};
