@@ -29,6 +29,7 @@ impl Older {
         let program = install_older(&crate::program(), folder.path());
         let older = Self { lab: Lab::on(SshHosts::used(hosts, &program)), program, _folder: folder };
         older.lab.describe_used(group);
+        older.run("ca create lab").success();
         older.run("up").success();
         older
     }
@@ -58,7 +59,7 @@ impl Older {
 #[test]
 fn one_up_upgrades_the_agents_applies_an_edit_and_restarts_nothing_else() {
     const HISTORY: &str = "cat /proc/sys/kernel/random/boot_id /srv/runs; pgrep -xf 'sleep 900'";
-    let group = "hosts: [a1, a2], health: { ports: [22] }, \
+    let group = "hosts: [a1, a2], health: { ports: [22] }, certificates: { web: { ca: lab, path: /etc/web } }, \
                  cloud_init: { runcmd: ['echo run >>/srv/runs; sleep 900 >/dev/null 2>&1 &'] }";
     let older = Older::create(2, &format!("{group}, {BOB}"));
     let lab = &older.lab;

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_engine::AgentLinks as _;
-use muster_engine::certificates::{Need, Observed};
+use muster_engine::certificates::{CertificateError, Need, Observed};
 use muster_pki::named::NamedCa;
 use muster_stdx::chain;
 use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp};
@@ -48,6 +48,10 @@ async fn ask(status: &StatusDocument, opened: &Opened) -> Result<Vec<Condition>,
                 (Phase::Ready | Phase::Failed | Phase::Draining, Some(link)) => {
                     match opened.certificates.observe(&*link, &declared.definitions).await {
                         Ok(all) => return all.iter().map(|found| of_certificate(&node.name, found, now)).collect(),
+                        // This is no outage: the node answers, and `up` upgrades its agent.
+                        Err(CertificateError::Link(error)) if error.is_other_protocol() => {
+                            (HealthState::Warning, format!("it cannot be checked: {error}"))
+                        }
                         Err(error) => (HealthState::Unknown, chain(&error)),
                     }
                 }
