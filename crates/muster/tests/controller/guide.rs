@@ -8,7 +8,7 @@ use crate::new_sandbox;
 fn follow(page: &str, sandbox: &Sandbox) -> usize {
     let page = fs_err::read_to_string(format!("{}/../../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     // The program that cargo would build and run is the one under test.
-    let page = page.replace("cargo run --locked --", "muster");
+    let page = page.replace("cargo muster", "muster");
     // The README shows the answers of its nodes in order, while they arrive in any.
     let page = page.replace("head -1 /etc/hello\n", "head -1 /etc/hello | sort\n");
     guide::run_to_end(sandbox, &page);
