@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::stream;
 use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, ConfigPhase, ConfigState, NodeFacts, StatusReply};
-use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent};
+use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent, RunInput};
 use muster_types::{ClusterName, Generation, NodeName, Redacted, Timestamp};
 use parking_lot::Mutex;
 
@@ -77,7 +77,7 @@ impl AgentLink for Link {
         Ok(Box::pin(stream::empty()))
     }
 
-    async fn run(&self, _command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
+    async fn run(&self, _command: &str, _: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
         self.agents.ordered.lock().push(self.node.clone());
         Ok(Box::pin(stream::iter([Ok(RunEvent::Ended { code: 0 })])))
     }

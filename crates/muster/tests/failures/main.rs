@@ -5,6 +5,7 @@
 mod chaos;
 mod cluster_file;
 mod codes;
+mod downloads;
 mod ends;
 mod format;
 mod migration;

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use muster_api::upgrade::{FAILURE, FOLDER, FORMER};
+use muster_program::{Program, command};
 use muster_stdx::write_atomic;
 
 /// How long a new agent waits for an operator.
@@ -109,9 +110,14 @@ impl Upgrade {
     }
 
     fn take_back_migrations(&self) -> io::Result<()> {
-        let status =
-            Command::new("/bin/sh").args(["-c", TAKE_BACK_MIGRATIONS]).current_dir(&self.state_dir).status()?;
-        if status.success() { Ok(()) } else { Err(io::Error::other("cannot put back the files of the former agent")) }
+        let mut shell = command("/bin/sh", &["-c", TAKE_BACK_MIGRATIONS]);
+        shell.current_dir(&self.state_dir);
+        let finished = Program::new(shell, Program::UNLIMITED).in_callers_group().run_blocking()?;
+        if finished.is_success() {
+            Ok(())
+        } else {
+            Err(io::Error::other(format!("cannot put back the files of the former agent: {}", finished.first_error())))
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -18,6 +18,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use hyper_util::rt::TokioIo;
 use muster_api::{NO_QUEUE, NodeFacts, StatusReply, WorkerState};
+use muster_program::{Process, exit_code};
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
@@ -30,7 +31,7 @@ use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 
 use crate::apply::Applier;
-use crate::exec::{Account, Process, exit_code};
+use crate::exec::Account;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
 use crate::routes::reply::Refusal;

@@ -7,11 +7,12 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use muster_backup::Fault;
 use muster_types::ByteSize;
 use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lremovexattr, lsetxattr};
+
+use crate::programs;
 
 /// The kernel's limit for an extended attribute, and for the list of their names.
 const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
@@ -120,11 +121,10 @@ pub(crate) fn relocate(from: &Path, to: &Path) -> io::Result<()> {
 /// Replaces `to`.
 pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     remove_all(to)?;
-    let output = Command::new("cp").arg("-aT").arg(from).arg(to).output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("cp has failed").to_owned()))
+    let mut copy = programs::command("cp");
+    copy.arg("-aT").arg(from).arg(to);
+    let finished = programs::run(copy)?;
+    if finished.is_success() { Ok(()) } else { Err(io::Error::other(finished.first_error())) }
 }
 
 /// `None` also if the file system has no such attributes.

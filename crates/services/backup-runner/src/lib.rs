@@ -9,6 +9,7 @@ mod mounts;
 mod node;
 mod orders;
 mod prepare;
+mod programs;
 mod prune;
 mod restic;
 mod restore;

@@ -15,7 +15,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::Node;
-use crate::scripts::{command, lines_of, shortened};
+use crate::programs::command;
+use crate::scripts::{lines_of, shortened};
 
 /// In the node's own folder: the pinned key of an SFTP server, and the id of the node's key in its repository.
 pub(crate) const KNOWN_HOSTS: &str = "known_hosts";

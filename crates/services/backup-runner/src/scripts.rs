@@ -3,28 +3,19 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use muster_backup::{Definition, Fault, guard_name};
 use muster_cloudinit::host::{DATA_FUNCTIONS, data_place};
+use muster_program::{Program, RunError};
 
 use crate::Node;
 use crate::files::free_bytes;
+use crate::programs::command;
 
-const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The agent writes it.
 const GUARD: &str = "/var/lib/muster/apply/require-data.sh";
 const LINE_LETTERS_MAX: usize = 500;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
-
-/// The same for the timer and the owner.
-pub(crate) fn command(program: &str) -> Command {
-    let mut command = Command::new(program);
-    command.env("PATH", SEARCH_PATH).env("HOME", "/root").current_dir("/").stdin(Stdio::null());
-    command
-}
 
 /// The lines that a program has written to this file, each of limited length.
 pub(crate) fn lines_of(mut file: &File) -> io::Result<impl Iterator<Item = String>> {
@@ -43,25 +34,23 @@ fn shell(script: &str, variables: &[(&str, &Path)], fills: Option<&Path>) -> io:
     let (output, errors) = (tempfile::tempfile_in("/run")?, tempfile::tempfile_in("/run")?);
     let mut shell = command("/bin/sh");
     shell.args(["-c", script]).envs(variables.iter().copied());
-    let mut child = shell.stdout(output.try_clone()?).stderr(errors.try_clone()?).spawn()?;
-    while let Some(folder) = fills
-        && child.try_wait()?.is_none()
-    {
-        if is_nearly_full(folder)? {
-            let processes = with_descendants(&child.id().to_string()).join(" ");
-            command("/bin/sh").arg("-c").arg(format!("kill -KILL {processes}")).output()?;
-            child.wait()?;
+    let program = Program::new(shell, Program::UNLIMITED).in_callers_group();
+    let program = program.writing_to(output.try_clone()?, errors.try_clone()?);
+    let must_stop = || fills.is_some_and(|folder| is_nearly_full(folder).unwrap_or(true));
+    let finished = match (program.stopping_when(must_stop).run_blocking(), fills) {
+        (Err(RunError::Stopped), Some(folder)) => {
+            // Reports a disk that cannot be measured.
+            is_nearly_full(folder)?;
             return Ok(Err(format!("it was ended, since the disk of {} is nearly full", folder.display())));
         }
-        std::thread::sleep(LOOK_EVERY);
-    }
-    let status = child.wait()?;
+        (result, _) => result?,
+    };
 
     let last = lines_of(&output)?.last().map(|line| shortened(&line));
-    if status.success() {
+    if finished.is_success() {
         return Ok(Ok(last.unwrap_or_default()));
     }
-    Ok(Err(lines_of(&errors)?.last().map(|line| shortened(&line)).or(last).unwrap_or_else(|| status.to_string())))
+    Ok(Err(lines_of(&errors)?.last().map(|line| shortened(&line)).or(last).unwrap_or_else(|| finished.first_error())))
 }
 
 /// A database may be on that disk, and stops if it cannot write.
@@ -69,12 +58,6 @@ fn is_nearly_full(folder: &Path) -> io::Result<bool> {
     let found = rustix::fs::statvfs(folder)?;
     let reserve = (found.f_blocks.saturating_mul(found.f_frsize) / 50).min(RESERVE_BYTES_MAX);
     Ok(free_bytes(folder)? <= reserve)
-}
-
-/// A script stays in the process group of this program, so that it ends with it.
-fn with_descendants(process: &str) -> Vec<String> {
-    let children = fs_err::read_to_string(format!("/proc/{process}/task/{process}/children")).unwrap_or_default();
-    [process.to_owned()].into_iter().chain(children.split_whitespace().flat_map(with_descendants)).collect()
 }
 
 impl Node<'_> {

@@ -12,8 +12,9 @@ use crate::Node;
 use crate::files::names_in;
 use crate::manifest::table;
 use crate::prepare::require_no_other_files;
+use crate::programs::{self, command};
 use crate::restic::{Account, Restic};
-use crate::scripts::{command, require_mounted};
+use crate::scripts::require_mounted;
 
 /// The unit's `RuntimeDirectory`.
 const FOLDER: &str = "/run/muster-backup-server";
@@ -67,9 +68,10 @@ fn give_to(account: Account, folder: &Path) -> Result<(), Fault> {
     for name in names_in(folder)? {
         require_no_other_files(&folder.join(name))?;
     }
-    let status = command("chown").arg("-RH").arg(format!("{}:{}", account.uid, account.gid)).arg(folder).status()?;
+    let mut chown = command("chown");
+    chown.arg("-RH").arg(format!("{}:{}", account.uid, account.gid)).arg(folder);
     let fault = || Fault::new(format!("cannot give {} to {SERVER_ACCOUNT}", folder.display()), "use a local disk");
-    status.success().then_some(()).ok_or_else(fault)
+    programs::run(chown)?.is_success().then_some(()).ok_or_else(fault)
 }
 
 /// rclone would otherwise remember files that pruning has deleted.

@@ -22,8 +22,8 @@ mod resources;
 mod run;
 mod upgrade;
 
-pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
-pub use agents::output::{Output, output};
+pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
+pub use agents::script::{Access, NodeScript, Output, RunningScript, ScriptError};
 pub use agents::transport::TransportLinks;
 pub use compile::sources_hash;
 pub use config::Drain;

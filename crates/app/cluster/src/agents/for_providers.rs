@@ -4,16 +4,20 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_api::AGENT_PORT;
-use muster_engine::{AgentLinks as _, TransportLinks, WeakProviders};
+use muster_engine::{AgentLinks as _, NodeScript, TransportLinks, WeakProviders};
 use muster_pki::Authority;
 use muster_provider::{AgentStream, Agents};
 use muster_transport::AgentEndpoint;
 use muster_types::{ClusterName, NodeName};
 
 use crate::context::Context;
+
+/// The input may be this program, and the link may be slow.
+const COMMAND_LIMIT: Duration = Duration::from_hours(1);
 
 /// Opens the store and the keys for each call, since the cluster may not exist yet when its providers are opened.
 pub(crate) struct ClusterAgents {
@@ -62,7 +66,8 @@ impl Agents for ClusterAgents {
 
     async fn run(&self, node: &NodeName, command: &str, input: &Path) -> io::Result<()> {
         let (links, address) = self.reach(node).await?;
-        match links.node(node, address).feed(command, input).await.map_err(io::Error::other)? {
+        let output = NodeScript::feed(&*links.node(node, address), command, input, COMMAND_LIMIT).await;
+        match output.map_err(io::Error::other)?.code {
             0 => Ok(()),
             code => Err(io::Error::other(format!("a command on {node} has ended with {code}"))),
         }

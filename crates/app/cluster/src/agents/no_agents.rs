@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
-use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent};
+use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent, RunInput};
 use muster_types::{NodeName, Redacted};
 
 pub(crate) struct NoAgents;
@@ -44,7 +44,7 @@ impl AgentLink for NoAgents {
         none()
     }
 
-    async fn run(&self, _: &str) -> Result<LinkStream<RunEvent>, LinkError> {
+    async fn run(&self, _: &str, _: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
         none()
     }
 

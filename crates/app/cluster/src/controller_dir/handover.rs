@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 
 use muster_app::error::Failure;
-use muster_engine::output;
+use muster_engine::NodeScript;
 use muster_provider::Tags;
 use muster_types::shell::quote;
 use muster_types::{ClusterName, NodeName, Timestamp};
@@ -22,6 +23,7 @@ use crate::context::Context;
 use crate::open::{EngineOptions, holder};
 use crate::state::{backup, restore};
 
+const SCRIPT_LIMIT: Duration = Duration::from_mins(5);
 const LEASE_MS: u64 = 60_000;
 /// The file on a node's host that names its controller.
 const ON_HOST: &str = "/var/lib/muster-host/controller";
@@ -195,7 +197,8 @@ pub async fn announce(
 
     let opened = context.open(Some(cluster.as_str())).await?;
     let (links, records) = (opened.links()?, opened.nodes().await?);
-    let answers = on_each(&links, &records, |_, link| async move { output(&*link, script).await }).await;
+    let script = NodeScript::new(script, SCRIPT_LIMIT);
+    let answers = on_each(&links, &records, |_, link| async move { Ok(script.output(&*link).await?) }).await;
     let problems = answers.into_iter().filter_map(|(record, answer)| match answer {
         Ok(output) if output.code == 0 => None,
         Ok(output) => Some((record.name.clone(), output.last_line)),

@@ -8,11 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::StreamExt as _;
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Tree};
 use muster_engine::vpn::INVITED;
-use muster_engine::{AgentLink, AgentLinks as _, Providers, RunEvent, TransportLinks};
+use muster_engine::{Access, AgentLink, AgentLinks as _, NodeScript, Providers, ScriptError, TransportLinks};
 use muster_pki::Authority;
 use muster_provider::{
     AgentUpdate, Capabilities, Dialer, Factory, Finding, Machine, MachineBatch, MachineRequest, MachineState,
@@ -26,6 +25,9 @@ use tokio::net::TcpStream;
 use crate::context::Context;
 
 const CONCURRENCY_MAX: usize = 32;
+const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
+/// For this program, over a slow link.
+const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 const STOP_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Defines `later COMMAND`, which runs a command when the answer has arrived, and outside of the agent's processes.
@@ -119,16 +121,11 @@ impl Invited {
 
 /// Returns the lines that a script prints.
 async fn run(operation: &'static str, agent: &dyn AgentLink, script: &str) -> Result<Vec<String>, ProviderError> {
-    let failed = |error| ProviderError::permanent(operation, format!("its agent: {error}"));
-    let (mut events, mut lines) = (agent.run(&format!("{LATER}{script}")).await.map_err(failed)?, Vec::new());
-    while let Some(event) = events.next().await {
-        match event.map_err(failed)? {
-            RunEvent::Output { text, .. } => lines.push(text),
-            RunEvent::Ended { code: 0 } => return Ok(lines),
-            RunEvent::Ended { .. } => break,
-        }
+    match NodeScript::new(&format!("{LATER}{script}"), SCRIPT_TIMEOUT).stdout(Access::Agent(agent)).await {
+        Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
+        Err(ScriptError::Failed { reason }) => Err(ProviderError::permanent(operation, reason)),
+        Err(error) => Err(ProviderError::permanent(operation, format!("its agent: {error}"))),
     }
-    Err(ProviderError::permanent(operation, lines.pop().unwrap_or_else(|| "the command has failed".to_owned())))
 }
 
 async fn wait_until_silent(operation: &'static str, agent: &dyn AgentLink) -> Result<(), ProviderError> {
@@ -257,7 +254,8 @@ impl AgentUpdate for Invited {
         let facts = agent.status().await.map_err(|error| failed(error.to_string()))?.facts;
         let own = std::env::current_exe().map_err(|error| failed(error.to_string()))?;
         let program = program_for(&own, &facts.architecture).map_err(failed)?;
-        if agent.feed(REPLACE_PROGRAM, &program).await.map_err(|error| failed(error.to_string()))? != 0 {
+        let replaced = NodeScript::feed(&*agent, REPLACE_PROGRAM, &program, UPLOAD_TIMEOUT).await;
+        if replaced.map_err(|error| failed(error.to_string()))?.code != 0 {
             return Err(failed("the program cannot be written to /usr/local/lib/muster, or does not run".to_owned()));
         }
         run(OPERATION, &*agent, RESTART_AGENT).await?;

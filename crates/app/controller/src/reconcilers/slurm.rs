@@ -11,7 +11,7 @@ use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
 use muster_engine::{
-    AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, Overrides, output, volumes_of,
+    AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, NodeScript, Overrides, volumes_of,
 };
 use muster_plan::Policy;
 use muster_server::Next;
@@ -82,11 +82,10 @@ async fn ask(
             continue;
         };
         let link: Arc<dyn AgentLink> = links.node(node, address);
-        let reason = match tokio::time::timeout(ANSWER_TIMEOUT, output(&*link, &command)).await {
-            Ok(Ok(output)) if output.code == 0 => return Ok(Some(output.stdout)),
-            Ok(Ok(output)) => output.last_line,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "no answer".to_owned(),
+        let reason = match NodeScript::new(&command, ANSWER_TIMEOUT).output(&*link).await {
+            Ok(output) if output.code == 0 => return Ok(Some(output.stdout)),
+            Ok(output) => output.last_line,
+            Err(error) => error.to_string(),
         };
         failure = Some(anyhow!("`{command}` has failed on {node}: {reason}"));
     }

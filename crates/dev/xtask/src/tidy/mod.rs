@@ -4,6 +4,7 @@ mod cycles;
 mod early_returns;
 mod links;
 mod manifests;
+mod programs;
 mod releases;
 mod shell_assertions;
 mod shell_syntax;
@@ -28,6 +29,7 @@ pub(crate) fn check() -> Result<()> {
     let sources = read("rs")?;
     let mut complaints = sources::complaints(&sources);
     complaints.extend(early_returns::complaints(&sources)?);
+    complaints.extend(programs::complaints(&sources));
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use muster_api::LogStream;
 use muster_cloudinit::{Section, StepKind};
+use muster_program::Output;
+use muster_program::terminate::{self, Background};
 use muster_stdx::OnError;
 
 use super::journal::{Started, StepDetails};
@@ -17,8 +19,7 @@ use super::progress::milliseconds;
 use super::shell::{self, Places, SHELL, SessionEvent, ShellEvent, Unit};
 use super::steps::StepError;
 use crate::apply::step_runner::{Stop, Worker, broken, pending};
-use crate::apply::subprocess::{self, Output, StepLog};
-use crate::apply::terminate::{self, Background};
+use crate::apply::subprocess::{self, StepLog};
 
 /// Time for a shell to end after one of its commands has failed; it may have a trap that cleans up.
 const EXIT_WAIT: Duration = Duration::from_secs(10);

@@ -30,7 +30,6 @@ mod shell;
 mod step_runner;
 pub(crate) mod steps;
 mod subprocess;
-mod terminate;
 mod trial;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use muster_api::{ConfigPhase, StepOutcome};
 use muster_cloudinit::setup::Setup;
-use muster_cloudinit::{Class, CloudConfig, Execution, PowerState, Purpose, Section, Step, StepId, StepKind};
+use muster_cloudinit::{Class, CloudConfig, Execution, PowerState, Purpose, Section, Source, Step, StepId, StepKind};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
@@ -85,6 +85,7 @@ impl Worker {
             Ok(()) => ConfigPhase::Done,
             Err(Stop) => ConfigPhase::Failed,
         };
+        self.forget_downloads();
         if self.commands_ran {
             self.settle(&drifted);
         }
@@ -178,6 +179,23 @@ impl Worker {
             })?;
         }
         Ok(())
+    }
+
+    fn forget_downloads(&self) {
+        // The owner fetches this source, and sends the document again. The other downloads are needed then.
+        let is_offered = |id: &String| self.run.offered_sources.contains(id);
+        let lacks_source = |failed: &Failed| failed.exit_code == Some(Source::UNREACHABLE) && is_offered(&failed.id);
+        if self.shared.facts(|facts| facts.failed.as_ref().is_some_and(lacks_source)) {
+            return;
+        }
+
+        let is_due =
+            |step: &&Step| self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_none());
+        let due: Vec<Source> =
+            self.document.steps.iter().filter(is_due).filter_map(|step| step.kind.source()).collect();
+        if let Err(error) = steps::kinds::software::source::forget_downloads(&self.shared.scratch, &due) {
+            tracing::warn!(%error, "cannot delete downloads");
+        }
     }
 
     async fn verify_source(&self, index: usize) -> Result<(), StepError> {

@@ -2,12 +2,15 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use muster_program::{Program, command};
 
 use super::files;
 use super::sshd::REVOKED_KEYS;
 use crate::resources::sshd_settings::{self, Setting};
 
+const SSHD_LIMIT: Duration = Duration::from_mins(1);
 const AUTHORITIES: (&str, &str) = ("trustedusercakeys", "user_ca.pub");
 const REVOCATIONS: (&str, &str) = ("revokedkeys", REVOKED_KEYS);
 
@@ -46,8 +49,8 @@ pub(super) fn overridden(root: &Path, path: &str) -> Option<String> {
     settings.iter().find(|setting| setting.file == own && !setting.is_conditional)?;
 
     let script = muster_cloudinit::host::script("sshd_settings");
-    let answer = Command::new("/bin/sh").args(["-c", &script]).stdin(Stdio::null()).output().ok();
-    let answer = answer.map(|answer| String::from_utf8_lossy(&answer.stdout).into_owned()).unwrap_or_default();
+    let answer = Program::new(command("/bin/sh", &["-c", &script]), SSHD_LIMIT).run_blocking();
+    let answer = answer.map(|finished| finished.text()).unwrap_or_default();
     [REVOCATIONS, AUTHORITIES].into_iter().find_map(|(keyword, name)| {
         let first = settings.iter().find(|setting| setting.keyword == keyword && !setting.is_conditional)?;
         let answered = answer.lines().find_map(|line| line.strip_prefix(keyword)).map(str::trim);

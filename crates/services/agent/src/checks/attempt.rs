@@ -2,17 +2,19 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use muster_api::check_text::{one_line, reason_in};
 use muster_api::{Check, CheckKind, MysqlLogin};
 use muster_http_api::{UrlError, http_get, resolve_and_connect};
+use muster_program::{Finished, Program, RunError, Systemctl};
 use muster_stdx::chain;
-use muster_sys::session::{End, SessionError};
+use muster_sys::session::End;
 use muster_transport::{LoginError, mysql_login};
 use tokio::net::TcpStream;
 
-use super::command;
+use crate::exec::Account;
 
 const NETWORK_LONGEST: Duration = Duration::from_secs(5);
 /// Commands may query databases and queues, which takes longer.
@@ -66,10 +68,9 @@ pub(super) async fn active_units(checks: &[Check]) -> Vec<&String> {
     if names.is_empty() {
         return names;
     }
-    let mut words = ["systemctl", "is-active", "--"].map(str::to_owned).to_vec();
-    words.extend(names.iter().copied().cloned());
-    let Ok(Ok(ran)) = tokio::time::timeout(ALL_UNITS_LONGEST, command::run(&words)).await else { return Vec::new() };
-    active_among(names, &String::from_utf8_lossy(&ran.output))
+    let arguments: Vec<&str> = ["is-active", "--"].into_iter().chain(names.iter().map(|name| name.as_str())).collect();
+    let question = Systemctl::default().within(ALL_UNITS_LONGEST).program(&arguments).keeping_tail();
+    question.run().await.map(|answer| active_among(names, &answer.text())).unwrap_or_default()
 }
 
 /// `states` has no names, so it says nothing if a line is missing or a message is among them.
@@ -112,16 +113,16 @@ async fn connect(host: String, port: u16) -> io::Result<TcpStream> {
         return Err(io::Error::other(format!("`{host}` is not a host name")));
     }
     let words = ["getent", "ahosts", &host].map(str::to_owned);
-    let ran = match command::run(&words).await {
+    let ran = match run(&words).await {
         // Images without `getent` are small and have no such modules either.
-        Err(SessionError::Program(error)) if error.kind() == io::ErrorKind::NotFound => {
+        Err(RunError::Start(error)) if error.kind() == io::ErrorKind::NotFound => {
             return resolve_and_connect(host, port).await;
         }
-        Err(error) => return Err(io::Error::other(chain(&error))),
+        Err(error) => return Err(error.into()),
         Ok(ran) => ran,
     };
     let mut addresses: Vec<IpAddr> = Vec::new();
-    for line in String::from_utf8_lossy(&ran.output).lines() {
+    for line in ran.text().lines() {
         let address = line.split_whitespace().next().and_then(|word| word.parse().ok());
         // `getent` lists each address once per socket type.
         addresses.extend(address.filter(|address| !addresses.contains(address)));
@@ -145,12 +146,18 @@ async fn execute(words: &[String]) -> Result<(), Miss> {
         }
         words => words,
     };
-    let ran = command::run(words).await.map_err(|error| Miss::NotYet(one_line(&chain(&error))))?;
+    let ran = run(words).await.map_err(|error| Miss::NotYet(one_line(&chain(&error))))?;
     if ran.end == End::Code(0) {
         return Ok(());
     }
-    let output = String::from_utf8_lossy(&ran.output);
-    Err(Miss::NotYet(reason_in(&output).unwrap_or_else(|| format!("it {}", ended(ran.end)))))
+    Err(Miss::NotYet(reason_in(&ran.text()).unwrap_or_else(|| format!("it {}", ended(ran.end)))))
+}
+
+/// Runs a program as the agent's user. The caller limits the time of the whole attempt.
+async fn run(words: &[String]) -> Result<Finished, RunError> {
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).env_clear().envs(Account::own().environment()).current_dir("/").stdin(Stdio::null());
+    Program::new(command, Program::UNLIMITED).keeping_tail().run().await
 }
 
 fn ended(end: End) -> String {

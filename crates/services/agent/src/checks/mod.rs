@@ -1,7 +1,6 @@
 //! Runs health checks on the node: at once, then again with growing pauses until they pass or time out.
 
 pub(crate) mod attempt;
-mod command;
 mod last_results;
 pub(crate) mod routes;
 

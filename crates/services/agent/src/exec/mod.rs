@@ -1,10 +1,8 @@
 //! Runs commands and terminals on the node: the agent's side of an exec stream.
 
 mod background_output;
-mod descriptor;
 mod error;
 mod input;
-mod process;
 mod pump;
 pub(crate) mod routes;
 mod start;
@@ -19,13 +17,13 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use muster_api::{ExecExit, ExecRequest, Frame, FrameKind};
+pub(crate) use muster_program::Process;
+use muster_program::{Descriptor, exit_code};
 use muster_stdx::Supervisor;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use background_output::BackgroundOutput;
-pub(crate) use descriptor::Descriptor;
 pub use error::ExecError;
-pub(crate) use process::{Process, exit_code};
 use pump::Ended;
 pub(crate) use users::Account;
 use wire::{FrameReader, FrameWriter};

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use muster_api::{ExecExit, WindowSize};
+use muster_program::Reach;
 use muster_sys::launch::{Launch, Launcher};
 use muster_sys::pty::{self, Pty};
 use muster_sys::session::{Session, SessionError, UserIds};
 
 use super::input::Input;
-use super::process::Reach;
 use super::{Account, CommandToRun, Descriptor, Pipes, Process};
 use crate::exec::background_output::BackgroundOutput;
 

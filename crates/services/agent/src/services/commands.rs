@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use muster_failover::{Kind, LOG_MARK, Program, replace_placeholder};
+use muster_program::Finished;
 use muster_types::Timestamp;
 use muster_types::shell::quote;
 use serde::{Deserialize, Serialize};
 
 /// Readable by all users. Has a folder for each daemon's pid file.
 pub(super) const RUN_FOLDER: &str = "/run/muster-services";
+const HOST_NAME_LIMIT: Duration = Duration::from_mins(1);
 const OCF_ROOT: &str = "/usr/lib/ocf";
 const ENGINE: &str = "engine=$(command -v docker || command -v podman)";
 
@@ -115,9 +118,9 @@ impl Job {
     }
 
     fn full_host_name(&self) -> String {
-        let asked =
-            std::process::Command::new("hostname").arg("-f").output().ok().filter(|asked| asked.status.success());
-        let full = asked.map(|asked| String::from_utf8_lossy(&asked.stdout).trim().to_owned());
+        let hostname = muster_program::command("hostname", &["-f"]);
+        let asked = muster_program::Program::new(hostname, HOST_NAME_LIMIT).run_blocking();
+        let full = asked.ok().filter(Finished::is_success).map(|asked| asked.text().trim().to_owned());
         let short = || nix::unistd::gethostname().ok()?.into_string().ok();
         full.filter(|name| name.contains('.') && !name.starts_with("localhost"))
             .or_else(short)

@@ -5,13 +5,12 @@ use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_failover::{Balancer, Catalog, Table, base_name};
+use muster_program::Program;
 use muster_stdx::Section;
-use muster_sys::session::Session;
 use serde_json::json;
 use tokio::sync::watch::error::RecvError;
 use tokio::time::timeout;
@@ -21,7 +20,7 @@ use super::driver::Context;
 use super::unit::keep;
 use super::{Services, blocking};
 use crate::apply::Generated;
-use crate::exec::{Account, Process, exit_code};
+use crate::exec::Account;
 use crate::node::Node;
 use crate::resources::addresses::interfaces;
 
@@ -235,11 +234,9 @@ fn balancers<'c>(catalog: &'c Catalog, node: &Node) -> BTreeMap<&'c str, &'c Bal
 }
 
 async fn reload(script: &str) -> io::Result<()> {
-    let mut command = Command::new("/bin/sh");
-    command.args(["-c", script]).env_clear().envs(Account::own().environment());
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let process = Process::start(Session::default(), command).map_err(io::Error::other)?;
-    match exit_code(timeout(RELOAD_TIMEOUT, process.ended()).await??) {
+    let mut command = muster_program::command("/bin/sh", &["-c", script]);
+    command.envs(Account::own().environment());
+    match Program::new(command, RELOAD_TIMEOUT).without_output().leaving_background().run().await?.code() {
         0 => Ok(()),
         code => Err(io::Error::other(format!("exit code {code}"))),
     }

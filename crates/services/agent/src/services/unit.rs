@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use muster_failover::{Catalog, Kind};
+use muster_program::Systemctl;
 use muster_stdx::write_whole;
 use muster_types::shell::quote;
 
@@ -373,11 +373,7 @@ fn show(units: &[String]) -> Result<Vec<Part>, String> {
     Ok(text.split("\n\n").map(part).collect())
 }
 
-/// For calls that wait for no job; they have a time limit of their own.
+/// For calls that wait for no job.
 pub(super) fn systemctl(words: &[&str]) -> io::Result<String> {
-    let output = Command::new("systemctl").args(words).output()?;
-    if !output.status.success() {
-        return Err(io::Error::other(format!("systemctl failed: {}", String::from_utf8_lossy(&output.stderr).trim())));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Systemctl::default().call_blocking(words).map_err(io::Error::other)
 }

@@ -22,8 +22,8 @@ use crate::Node;
 use crate::backup::random_id;
 use crate::files::{below, copy_all, examine, free_bytes, remove_all, require_room, resolved};
 use crate::manifest::Manifest;
+use crate::programs::{self, command};
 use crate::restic::Restic;
-use crate::scripts::command;
 
 /// Patterns for what restores put among the data.
 pub(crate) const OWN_NAMES: [&str; 3] = [".muster-restore*", ".muster-partial", ".before-restore-*"];
@@ -302,8 +302,9 @@ impl Restore<'_> {
         }
         for path in self.data.observed.iter().filter(|path| Path::new(path).exists()) {
             let real = resolved(Path::new(path))?;
-            let usage = command("du").arg("-sB1").arg(&real).output()?.stdout;
-            let bytes = String::from_utf8_lossy(&usage).split('\t').next().and_then(|number| number.parse().ok());
+            let mut du = command("du");
+            du.arg("-sB1").arg(&real);
+            let bytes = programs::run(du)?.text().split('\t').next().and_then(|number| number.parse().ok());
             require_room(aside, bytes.unwrap_or_default(), "make room there")?;
             let copy = below(aside, Path::new(path));
             copy.parent().map_or(Ok(()), create_private_dir)?;

@@ -5,9 +5,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use muster_backup::{Definition, Fault};
+use muster_program::Systemctl;
 
 use crate::Node;
-use crate::scripts::{command, shortened};
 
 /// Only those with the agent's guard, which sshd and the network never get.
 pub(super) fn running(node: &Node<'_>, data: &Definition) -> Result<BTreeSet<String>, Fault> {
@@ -26,13 +26,11 @@ pub(super) fn systemctl(verb: &str, units: &BTreeSet<String>) -> Result<(), Faul
     if units.is_empty() { Ok(()) } else { run(&[verb], units).map(drop) }
 }
 
-fn run<'a>(words: &[&str], units: impl IntoIterator<Item = &'a String>) -> Result<String, Fault> {
-    let output = command("systemctl").args(words).arg("--").args(units).output()?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    let reason = shortened(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default());
-    Err(Fault::new(format!("`systemctl {}` has failed: {reason}", words[0]), "look at the node's journal"))
+fn run<'a>(words: &[&'a str], units: impl IntoIterator<Item = &'a String>) -> Result<String, Fault> {
+    let units = units.into_iter().map(String::as_str);
+    let arguments: Vec<&str> = words.iter().copied().chain(["--"]).chain(units).collect();
+    let result = Systemctl::default().within(Systemctl::JOB_LIMIT).call_blocking(&arguments);
+    result.map_err(|error| Fault::new(error.to_string(), "look at the node's journal"))
 }
 
 /// The names of the programs that have a file at or below the path open for writing.

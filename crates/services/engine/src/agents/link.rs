@@ -67,6 +67,15 @@ pub struct Invitation {
     pub contacts: Vec<IpAddr>,
 }
 
+/// The standard input of a command on a node.
+#[derive(Debug, Clone, Copy)]
+pub enum RunInput<'a> {
+    Nothing,
+    Secret(&'a Redacted<String>),
+    /// A file of this machine.
+    File(&'a Path),
+}
+
 /// An event from a command on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunEvent {
@@ -109,17 +118,8 @@ pub trait AgentLink: Send + Sync {
     async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError>;
 
     /// Runs a shell command on the node; its exit is the last item. Dropping the stream kills it and all its child processes.
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError>;
-
-    /// The same for a script that may be long or contain secrets, which the shell gets as its input.
-    async fn run_script(&self, _script: &Redacted<String>) -> Result<LinkStream<RunEvent>, LinkError> {
-        Err(LinkError::Unreachable { reason: "it does not accept scripts".to_owned() })
-    }
-
-    /// Runs a shell command on the node with a file of this machine as its input; returns its exit code.
-    async fn feed(&self, _command: &str, _input: &Path) -> Result<i32, LinkError> {
-        Err(LinkError::Unreachable { reason: "it does not accept files".to_owned() })
-    }
+    /// Callers use `NodeScript`, which has a time limit.
+    async fn run(&self, command: &str, input: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError>;
 
     /// One ICMP echo; the caller sets the time limit.
     async fn ping(&self) -> Result<(), LinkError>;

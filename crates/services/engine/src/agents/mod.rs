@@ -1,6 +1,6 @@
 //! The connection to the agents of nodes.
 
 pub(crate) mod link;
-pub(crate) mod output;
 pub(crate) mod ping;
+pub(crate) mod script;
 pub(crate) mod transport;

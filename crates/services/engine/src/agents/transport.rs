@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,9 +21,9 @@ use muster_transport::{
 };
 use muster_types::{Generation, NodeName, Redacted, Timestamp};
 use serde_json::Value;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
+use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
 use crate::certificates::NodeCertificates;
 use crate::{EngineError, Limits, Redactor};
 
@@ -176,37 +175,17 @@ impl AgentLink for TransportLink {
         Ok(Box::pin(items(self.client.checks(checks).await?).map_ok(move |event| redactor.clean_check(event))))
     }
 
-    async fn feed(&self, command: &str, input: &Path) -> Result<i32, LinkError> {
+    async fn run(&self, command: &str, input: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
         let unreadable = |error: std::io::Error| LinkError::Untrusted { reason: error.to_string() };
-        let mut file = fs_err::tokio::File::open(input).await.map_err(unreadable)?;
+        let mut input: Box<dyn AsyncRead + Send + Unpin> = match input {
+            RunInput::Nothing => Box::new(tokio::io::empty()),
+            RunInput::Secret(text) => Box::new(text.expose().as_bytes()),
+            RunInput::File(path) => Box::new(fs_err::tokio::File::open(path).await.map_err(unreadable)?),
+        };
         let mut stream = self.client.exec(&by_shell(command)).await?;
         let mut chunk = vec![0; FRAME_BYTES_MAX];
-        loop {
-            let length = file.read(&mut chunk).await.map_err(unreadable)?;
-            if length == 0 {
-                break;
-            }
+        while let length @ 1.. = input.read(&mut chunk).await.map_err(unreadable)? {
             stream.send(Frame::new(FrameKind::Stdin, chunk[..length].to_vec())).await?;
-        }
-        stream.send(Frame::new(FrameKind::StdinClosed, "")).await?;
-        let mut command = Command::new(stream);
-        loop {
-            if let RunEvent::Ended { code } = command.next().await? {
-                return Ok(code);
-            }
-        }
-    }
-
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
-        let mut stream = self.client.exec(&by_shell(command)).await?;
-        stream.send(Frame::new(FrameKind::StdinClosed, "")).await?;
-        Ok(Command::new(stream).events())
-    }
-
-    async fn run_script(&self, script: &Redacted<String>) -> Result<LinkStream<RunEvent>, LinkError> {
-        let mut stream = self.client.exec(&by_shell("exec /bin/sh -s")).await?;
-        for chunk in script.expose().as_bytes().chunks(FRAME_BYTES_MAX) {
-            stream.send(Frame::new(FrameKind::Stdin, chunk.to_vec())).await?;
         }
         stream.send(Frame::new(FrameKind::StdinClosed, "")).await?;
         Ok(Command::new(stream).events())

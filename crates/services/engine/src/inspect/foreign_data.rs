@@ -1,27 +1,17 @@
 //! Asks a machine what it already has in the places of a recipe's data. Changes nothing.
 
 use muster_doc::Tree;
-use muster_provider::ExistingHosts;
 use muster_recipe::FIXED_PLACES;
 use muster_types::OneLine;
 use muster_types::shell::quote;
 use sha2::{Digest as _, Sha256};
 
-use crate::agents::link::AgentLink;
-use crate::agents::output::output;
+use crate::agents::script::{Access, NodeScript, ScriptError};
 use crate::compile::{DesiredNode, Hook};
 
 const SHOWN_MAX: usize = 10;
 /// The last line of a complete answer.
 const END: &str = "end of the list";
-
-/// How commands reach a machine.
-#[derive(Clone, Copy)]
-pub(crate) enum Access<'a> {
-    Agent(&'a dyn AgentLink),
-    /// With the settings of the host.
-    Login(&'a dyn ExistingHosts, &'a Tree),
-}
 
 /// The settings of the node's host, if it is an existing machine.
 pub(crate) fn host_of(node: &DesiredNode) -> Option<&Tree> {
@@ -56,16 +46,10 @@ echo {END}"#,
         quote(&muster_cloudinit::host::script(&hook.command)),
         SHOWN_MAX + 1
     );
-    let answer = async {
-        match access {
-            Access::Agent(link) => {
-                output(link, &script).await.map(|output| output.stdout).map_err(|error| error.to_string())
-            }
-            Access::Login(hosts, host) => hosts.run(host, &script).await.map_err(|error| error.message),
-        }
-    };
-    let late = |_| format!("no answer within {} s", hook.timeout.as_secs());
-    let answer = tokio::time::timeout(hook.timeout, answer).await.map_err(late)??;
+    let answer = NodeScript::new(&script, hook.timeout).stdout(access).await.map_err(|error| match error {
+        ScriptError::TimedOut => format!("no answer within {} s", hook.timeout.as_secs()),
+        error => error.to_string(),
+    })?;
     let lines = answer.trim_end().strip_suffix(END).ok_or("the answer is incomplete")?.lines();
     let mut found: Vec<String> = lines.map(|line| OneLine(line).to_string()).collect();
     if let Some(last) = found.get_mut(SHOWN_MAX) {

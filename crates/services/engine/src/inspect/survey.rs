@@ -14,7 +14,7 @@ use muster_types::shell::quote;
 
 use crate::EngineError;
 use crate::agents::link::Agents;
-use crate::agents::output::output;
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::{DesiredNode, Members, Survey, Surveyed, SurveyedNode};
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
@@ -85,14 +85,16 @@ impl Surveyor<'_> {
         );
         let has_agent = record.is_some() && self.reports.replies.get(name).is_some_and(Result::is_ok);
         let needs_login = !is_configured || machine.is_some_and(|machine| machine.tags.contains_key(IDENTIFIED_TAG));
-        let answer = async {
-            if has_agent {
-                return Some(output(&**self.agents.get(name)?, &script).await.ok()?.stdout);
-            }
-            let hosts = self.config.providers.existing_hosts().filter(|_| needs_login && self.policy.asks_for(name))?;
-            hosts.run(host_of(node)?, &script).await.ok()
+        let access = if has_agent {
+            self.agents.get(name).map(|link| Access::Agent(&**link))
+        } else {
+            let hosts = self.config.providers.existing_hosts().filter(|_| needs_login && self.policy.asks_for(name));
+            hosts.zip(host_of(node)).map(|(hosts, host)| Access::Login(hosts, host))
         };
-        let answer = tokio::time::timeout(TIMEOUT, answer).await.ok().flatten().unwrap_or_default();
+        let answer = match access {
+            Some(access) => NodeScript::new(&script, TIMEOUT).stdout(access).await.unwrap_or_default(),
+            None => String::new(),
+        };
         let (lines, facts) = answer.rsplit_once(END).unwrap_or_default();
 
         let said = lines.lines().filter_map(|line| line.split_once(' '));

@@ -8,6 +8,7 @@ use muster_recipe::{Support, System};
 use muster_types::host_facts::{self, Examined, HostFacts as _};
 use muster_types::{NodeName, fold_names};
 
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
 use crate::planning::prepared::Prepared;
@@ -38,7 +39,8 @@ async fn of_new_machine(config: &EngineConfig, node: &DesiredNode) -> Option<Sys
         let named = provider.capabilities().cloud_resources.and_then(|cloud| cloud.image_in(node.settings.as_ref()));
         return System::of_image(named.as_deref().or(node.image.as_deref())?);
     };
-    let output = tokio::time::timeout(config.limits.list, hosts.run(host, &host_facts::script())).await.ok()?.ok()?;
+    let script = host_facts::script();
+    let output = NodeScript::new(&script, config.limits.list).stdout(Access::Login(hosts, host)).await.ok()?;
     System::of_fact(&Examined::parse(&output).system())
 }
 

@@ -7,9 +7,9 @@ use muster_types::shell::quote;
 use muster_types::{DataClaim, DataKind, DataStage, NodeData, ResourceKind};
 
 use crate::EngineError;
-use crate::agents::output::{Output, output};
+use crate::agents::script::{Access, NodeScript, Output};
 use crate::compile::{DeclaredData, HookKind};
-use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
+use crate::inspect::foreign_data::{find, host_of, places, unclaimed};
 use crate::inspect::held_data::{claims_of, has_survived, own_claim};
 use crate::inspect::observe::volumes_of;
 use crate::inspect::protection::{is_protected, left_data, lifting};
@@ -197,8 +197,8 @@ async fn store_searches(node: &NodeRun<'_>) -> Result<(), Stop> {
         script.push(format!("path={path}; mkdir -p ${{path%/*}}; printf '%s\\n' {text} >$path; sync $path || :"));
     }
     let (link, script) = (node.link()?, script.join("\n"));
-    let result = tokio::time::timeout(node.run.config.limits.reach, output(&*link, &script)).await;
-    if !matches!(result, Ok(Ok(Output { code: 0, .. }))) {
+    let result = NodeScript::new(&script, node.run.config.limits.reach).output(&*link).await;
+    if !matches!(result, Ok(Output { code: 0, .. })) {
         tracing::debug!(node = %node.name(), "cannot store the searches for data");
     }
     Ok(())
@@ -257,10 +257,9 @@ async fn write_markers(node: &NodeRun<'_>) -> Result<(), Stop> {
         let script =
             format!("set -e; path={MARKERS}/{key}; mkdir -p ${{path%/*}}; rm -f $path.*; {create}; sync ${{path%/*}}");
         let link = node.link()?;
-        let reason = match tokio::time::timeout(node.run.config.limits.reach, output(&*link, &script)).await {
-            Ok(Ok(Output { code: 0, .. })) => continue,
-            Ok(Ok(Output { last_line, .. })) => last_line,
-            Ok(Err(error)) => error.to_string(),
+        let reason = match NodeScript::new(&script, node.run.config.limits.reach).output(&*link).await {
+            Ok(Output { code: 0, .. }) => continue,
+            Ok(Output { last_line, .. }) => last_line,
             Err(error) => error.to_string(),
         };
         return Err(Fault::new(format!("cannot write to {MARKERS}: {reason}"), "run the command again").into());

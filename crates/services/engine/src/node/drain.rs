@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use muster_api::{EventBody, StepOutcome};
 use muster_provider::MachineState;
 use muster_stdx::Backoff;
@@ -12,7 +11,8 @@ use muster_types::{NodeName, Phase, Timestamp};
 use tokio::time::Instant;
 
 use crate::EngineError;
-use crate::agents::link::{LinkError, RunEvent};
+use crate::agents::link::RunEvent;
+use crate::agents::script::{NodeScript, ScriptError};
 use crate::compile::{Hook, HookKind, Members, NodeValues, RenderFault};
 use crate::config::Drain;
 use crate::node::context::NodeRun;
@@ -237,14 +237,11 @@ async fn run_hook_somewhere(node: &mut NodeRun<'_>, running: &mut Running<'_>) -
             node.run.hold.check()?;
             let Some(address) = node.run.state.address_of(runner) else { continue };
             let link = node.run.config.links.node(runner, address);
-            let deadline = running.deadline;
-            let work = run_hook_on(node, &*link, running);
-            match tokio::time::timeout_at(deadline, work).await {
-                Ok(Ok(0)) => return Ok(()),
-                Ok(Ok(code)) => return Err(running.failed(runner, code).into()),
-                // Closing the connection has stopped the command.
-                Err(_) => return Err(running.out_of_time(runner).into()),
-                Ok(Err(error)) => silent = format!("{runner}: {error}"),
+            match run_hook_on(node, &*link, running).await {
+                Ok(0) => return Ok(()),
+                Ok(code) => return Err(running.failed(runner, code).into()),
+                Err(ScriptError::TimedOut) => return Err(running.out_of_time(runner).into()),
+                Err(error) => silent = format!("{runner}: {error}"),
             }
         }
         let Some(pause) = backoff.pause_before_deadline() else {
@@ -259,10 +256,11 @@ async fn run_hook_on(
     node: &NodeRun<'_>,
     link: &dyn crate::AgentLink,
     running: &mut Running<'_>,
-) -> Result<i32, LinkError> {
-    let mut events = link.run(&running.hook.command).await?;
-    while let Some(event) = events.next().await {
-        match event? {
+) -> Result<i32, ScriptError> {
+    let limit = running.deadline.saturating_duration_since(Instant::now());
+    let mut script = NodeScript::new(&running.hook.command, limit).start(link).await?;
+    loop {
+        match script.next().await? {
             RunEvent::Output { stream, text } => {
                 if running.log.len() == LOG_LINES_MAX {
                     running.log.pop_front();
@@ -279,7 +277,6 @@ async fn run_hook_on(
             RunEvent::Ended { code } => return Ok(code),
         }
     }
-    Err(LinkError::Unreachable { reason: "the connection was closed before the command finished".to_owned() })
 }
 
 async fn emit_hook(node: &NodeRun<'_>, step: &str, outcome: StepOutcome) {

@@ -3,7 +3,7 @@
 
 use muster_types::{Phase, Redacted};
 
-use crate::agents::output::{Output, VALUE_BYTES_MAX, output};
+use crate::agents::script::{NodeScript, Output, ScriptError, VALUE_BYTES_MAX};
 use crate::compile::{Hook, HookKind, NodeValues, OwnerTask};
 use crate::node::context::{NodeRun, new_token};
 use crate::node::drain;
@@ -78,15 +78,15 @@ fn set_value(node: &mut NodeRun<'_>, key: &str, value: String) {
 async fn published(node: &mut NodeRun<'_>, task: &OwnerTask) -> Result<String, Stop> {
     node.enter(Phase::Checking, &format!("the value {}", task.key)).await;
     let link = node.link()?;
-    let reason = match tokio::time::timeout(task.timeout, output(&*link, &task.path)).await {
-        Ok(Ok(Output { code: 0, stdout, .. })) if stdout.len() > VALUE_BYTES_MAX => {
+    let reason = match NodeScript::new(&task.path, task.timeout).output(&*link).await {
+        Ok(Output { code: 0, stdout, .. }) if stdout.len() > VALUE_BYTES_MAX => {
             format!("it has printed more than {} KiB", VALUE_BYTES_MAX >> 10)
         }
-        Ok(Ok(Output { code: 0, stdout, .. })) if stdout.trim().is_empty() => "it has printed nothing".to_owned(),
-        Ok(Ok(Output { code: 0, stdout, .. })) => return Ok(stdout.trim_end().to_owned()),
-        Ok(Ok(Output { code, last_error, .. })) => format!("exit code {code}: {last_error}"),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("it did not end within {} s", task.timeout.as_secs()),
+        Ok(Output { code: 0, stdout, .. }) if stdout.trim().is_empty() => "it has printed nothing".to_owned(),
+        Ok(Output { code: 0, stdout, .. }) => return Ok(stdout.trim_end().to_owned()),
+        Ok(Output { code, last_error, .. }) => format!("exit code {code}: {last_error}"),
+        Err(ScriptError::TimedOut) => format!("it did not end within {} s", task.timeout.as_secs()),
+        Err(error) => error.to_string(),
     };
     let hint = format!("try it with `muster exec {} -- {}`, then run `muster up` again", node.name(), task.path);
     Err(Fault { step: Some(task.key.clone()), ..Fault::new(format!("{} failed: {reason}", task.key), hint) }.into())

@@ -12,7 +12,7 @@ use muster_pki::{PkiError, RecipeAuthority, SecretForm, Secrets, pem_blocks};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, Redacted};
 
-use crate::agents::output::{Output, output};
+use crate::agents::script::{NodeScript, Output};
 use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues};
 use crate::node::context::new_token;
 use crate::{Engine, EngineError};
@@ -191,8 +191,8 @@ impl Engine {
                 record.values.insert(task.key.clone(), Redacted::new(String::new()));
             } else if let Some(address) = record.addresses.first() {
                 let link = self.config.links.node(&record.name, *address);
-                if let Ok(Ok(Output { code: 0, stdout, .. })) =
-                    tokio::time::timeout(task.timeout, output(&*link, &task.path)).await
+                if let Ok(Output { code: 0, stdout, .. }) =
+                    NodeScript::new(&task.path, task.timeout).output(&*link).await
                 {
                     record.values.insert(task.key.clone(), Redacted::new(stdout.trim_end().to_owned()));
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use futures_util::{StreamExt as _, stream};
-use muster_api::{EarlierAddition, LogStream, NodeFacts};
+use muster_api::{EarlierAddition, NodeFacts};
 use muster_cloudinit::{Class, CloudConfig, Execution, FileStep, Purpose, Step, StepKind, parse_document, revoked};
 use muster_plan::Verb;
 use muster_recipe::System;
@@ -16,10 +16,11 @@ use super::file_diff::{Difference, compare, mark_unknown, written};
 use super::literal_secrets::mask;
 use super::lockouts::Transition;
 use super::system_diff;
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::{DesiredNode, Members, Rendered};
 use crate::inspect::previews::NodePreview;
 use crate::planning::prepared::Prepared;
-use crate::{AgentLink, DesiredState, Engine, Redactor, RunEvent};
+use crate::{DesiredState, Engine, Redactor};
 
 /// Limits the size of one command and of its output.
 const FILES_PER_COMMAND: usize = 16;
@@ -180,11 +181,6 @@ impl<'a> Comparison<'a> {
             .is_ok_and(|provider| provider.capabilities().existing_hosts.is_some())
     }
 
-    pub(super) async fn run_in_time(&self, node: &DesiredNode, verb: Verb, script: &str) -> Result<String, String> {
-        let output = tokio::time::timeout(self.engine.config.limits.list, self.run(node, verb, script)).await;
-        output.map_err(|_| "no answer in time")?
-    }
-
     async fn of_files(
         &self,
         node: &DesiredNode,
@@ -237,16 +233,20 @@ impl<'a> Comparison<'a> {
     }
 
     /// Runs a script on the machine that the node will have. One that does not exist yet has no output.
-    async fn run(&self, node: &DesiredNode, verb: Verb, script: &str) -> Result<String, String> {
+    pub(super) async fn run_in_time(&self, node: &DesiredNode, verb: Verb, script: &str) -> Result<String, String> {
         let (config, is_new) = (&self.engine.config, matches!(verb, Verb::Create | Verb::Replace));
+        let script = NodeScript::new(script, config.limits.list);
         let answers = self.prepared.replies.get(&node.name).is_some_and(Result::is_ok);
         let address = self.prepared.observation.machine(&node.name).and_then(|machine| machine.addresses.first());
         if let Some(address) = address.filter(|_| answers && !is_new) {
-            return by_agent(&*config.links.node(&node.name, *address), script).await;
+            let link = config.links.node(&node.name, *address);
+            return script.stdout(Access::Agent(&*link)).await.map_err(|error| error.to_string());
         }
         let provider = config.providers.named(&node.provider).map_err(|error| error.to_string())?;
         match (provider.capabilities().existing_hosts, &node.settings) {
-            (Some(hosts), Some(host)) => hosts.run(host, script).await.map_err(|error| error.message),
+            (Some(hosts), Some(host)) => {
+                script.stdout(Access::Login(hosts, host)).await.map_err(|error| error.to_string())
+            }
             _ if is_new => Ok(String::new()),
             _ => Err("the agent does not answer".to_owned()),
         }
@@ -256,20 +256,6 @@ impl<'a> Comparison<'a> {
 /// Whether the differences for this path quote lines of it, which may have passwords.
 fn has_lines_quoted(path: &str, steps: &[Step]) -> bool {
     path == "/etc/fstab" || steps.iter().any(|step| matches!(&step.kind, StepKind::Lines(lines) if lines.path == path))
-}
-
-async fn by_agent(link: &dyn AgentLink, script: &str) -> Result<String, String> {
-    let mut events = link.run(script).await.map_err(|error| error.to_string())?;
-    let (mut output, mut reason) = (Vec::new(), "the command that reads them has failed".to_owned());
-    while let Some(event) = events.next().await {
-        match event.map_err(|error| error.to_string())? {
-            RunEvent::Output { stream: LogStream::Stdout, text } => output.push(text),
-            RunEvent::Output { text, .. } => reason = text,
-            RunEvent::Ended { code: 0 } => return Ok(output.join("\n")),
-            RunEvent::Ended { .. } => break,
-        }
-    }
-    Err(reason)
 }
 
 /// Fills in missing addresses and facts, with values that differ for each seed.

@@ -10,7 +10,7 @@ use muster_plan::Turn;
 use muster_recipe::AccessSpec;
 use muster_types::Phase;
 
-use crate::agents::output::{Output, output};
+use crate::agents::script::{NodeScript, Output};
 use crate::compile::Hook;
 use crate::node::context::NodeRun;
 use crate::node::drain;
@@ -40,8 +40,8 @@ pub(crate) async fn bring_into_force(node: &mut NodeRun<'_>) -> Result<(), Stop>
     let mut turn = None;
     for AccessSpec { program, .. } in &desired.recipes.access {
         let link = node.link()?;
-        let checked = tokio::time::timeout(TRY_LIMIT, output(&*link, &format!("{program} check"))).await;
-        if matches!(checked, Ok(Ok(Output { code: 0, .. }))) {
+        let checked = NodeScript::new(&format!("{program} check"), TRY_LIMIT).output(&*link).await;
+        if matches!(checked, Ok(Output { code: 0, .. })) {
             continue;
         }
         // Neither another try nor another machine would help.

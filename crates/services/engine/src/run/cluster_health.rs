@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use muster_api::EventBody;
 use muster_types::{GroupName, NodeName, Phase};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::agents::link::AgentLink;
-use crate::agents::output::output;
+use crate::agents::script::{NodeScript, ScriptError};
 use crate::compile::{Hook, HookKind};
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
@@ -79,8 +79,9 @@ impl Engine {
 async fn passes(link: &dyn AgentLink, hook: &Hook, emitter: &Emitter, node: &NodeName) -> Result<String, String> {
     let deadline = Instant::now() + hook.timeout;
     let mut reason = None;
-    while let Ok(result) = timeout_at(deadline, output(link, &hook.command)).await {
-        let found = match result {
+    loop {
+        let limit = deadline.saturating_duration_since(Instant::now());
+        let found = match NodeScript::new(&hook.command, limit).output(link).await {
             Ok(output) if output.code == 0 => {
                 if reason.is_some() {
                     emitter.phase(node, Phase::Ready, "", "").await;
@@ -88,6 +89,7 @@ async fn passes(link: &dyn AgentLink, hook: &Hook, emitter: &Emitter, node: &Nod
                 return Ok(output.last_line);
             }
             Ok(output) => output.last_line,
+            Err(ScriptError::TimedOut) => break,
             Err(error) => error.to_string(),
         };
         if reason.as_ref() != Some(&found) {

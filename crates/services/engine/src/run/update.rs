@@ -8,7 +8,7 @@ use muster_types::shell::quote;
 use muster_types::{NodeName, OneLine, Phase};
 
 use crate::agents::link::AgentLink;
-use crate::agents::output::{Output, output};
+use crate::agents::script::{NodeScript, Output};
 use crate::compile::{Hook, HookKind};
 use crate::node::context::NodeRun;
 use crate::node::drain::{self, Reason};
@@ -39,8 +39,8 @@ pub(super) fn unfinished_first<'a>(
 /// Names the units and programs that still use a replaced file.
 pub(super) async fn warn_of_old_code(node: &NodeRun<'_>, link: &dyn AgentLink) {
     let search = format!("set -- old\n{}", update_script());
-    let message = match tokio::time::timeout(SEARCH_LIMIT, output(link, &search)).await {
-        Ok(Ok(Output { code: 0, stdout, .. })) => {
+    let message = match NodeScript::new(&search, SEARCH_LIMIT).output(link).await {
+        Ok(Output { code: 0, stdout, .. }) => {
             let names: Vec<&str> = stdout.lines().filter_map(|line| line.strip_prefix("old ")).collect();
             if names.is_empty() {
                 return;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::plan::may_have_older_agent;
 use crate::EngineError;
-use crate::agents::output::output;
+use crate::agents::script::NodeScript;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 
@@ -144,11 +144,10 @@ async fn failure(node: &NodeRun<'_>) -> Option<String> {
 /// Calls a function of `upgrade.sh`, and returns its last line.
 async fn run(node: &NodeRun<'_>, function: &str) -> Result<String, String> {
     let link = node.link().map_err(|_| "it has no address")?;
-    match timeout(node.run.config.limits.reach, output(&*link, &script(function))).await {
-        Ok(Ok(output)) if output.code == 0 => Ok(output.last_line),
-        Ok(Ok(output)) => Err(output.last_line),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer in time".to_owned()),
+    match NodeScript::new(&script(function), node.run.config.limits.reach).output(&*link).await {
+        Ok(output) if output.code == 0 => Ok(output.last_line),
+        Ok(output) => Err(output.last_line),
+        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_api::rotation::{GOSSIP_KEY, GossipKeyOrder, GossipKeyUse, TRUST, TrustOrder};
 use muster_app::error::Failure;
-use muster_engine::{AgentLink, LinkError, Output, Providers, output};
+use muster_engine::{AgentLink, LinkError, NodeScript, Output, Providers};
 use muster_failover::Catalog;
 use muster_stdx::Backoff;
 use muster_store::NodeRecord;
@@ -98,13 +98,12 @@ impl<'a> LoginScripts<'a> {
         let script = record.machine.as_ref().and_then(|id| self.scripts.get(self.providers.of(id).name()).cloned());
         async move {
             let Some(script) = script else { return Ok(()) };
-            match tokio::time::timeout(PATIENCE, output(&*link, &script)).await {
-                Ok(Ok(Output { code: 0, .. })) => Ok(()),
-                Ok(Ok(Output { last_line, .. })) => {
+            match NodeScript::new(&script, PATIENCE).output(&*link).await {
+                Ok(Output { code: 0, .. }) => Ok(()),
+                Ok(Output { last_line, .. }) => {
                     Err(LinkError::Untrusted { reason: format!("it keeps the old SSH key: {last_line}") })
                 }
-                Ok(Err(error)) => Err(error),
-                Err(_) => Err(LinkError::Unreachable { reason: "no answer in time".to_owned() }),
+                Err(error) => Err(error.into()),
             }
         }
     }

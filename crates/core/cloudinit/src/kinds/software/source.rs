@@ -19,6 +19,10 @@ pub enum Pin {
 
 impl Source {
     pub const SCRIPT: &str = include_str!("source.sh");
+    /// The file that the script writes into its folder.
+    pub const FILE: &str = "file";
+    /// The script's exit code if the file is larger than its limit.
+    pub const NO_ROOM: i32 = 73;
     /// The script's exit code if the repository lacks the commit.
     pub const NO_COMMIT: i32 = 65;
     /// The exit code of a step whose node could not fetch its source, so that the owner tries.

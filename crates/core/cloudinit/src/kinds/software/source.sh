@@ -1,15 +1,27 @@
-# Fetches $MUSTER_URL into the file $1. With $MUSTER_COMMIT, that is a tar archive of this commit of a git repository.
+# FOLDER BYTES: fetches $MUSTER_URL into FOLDER/file, unless it is larger than that. With $MUSTER_COMMIT, the file is a tar
+# archive of this commit of a git repository. The caller deletes the folder, since this script may be killed.
 # The URL may contain a password, so no program gets that as an argument. $MUSTER_PROTOCOLS may limit the schemes.
 set -eu
 umask 077
-url=${MUSTER_URL:?} work=$1.part
-rm -rf "$work" && mkdir -p "$work"
-trap 'rm -rf "$work"' EXIT
+url=${MUSTER_URL:?} work=$1 room=$2
+no_room=73
+[ "$room" -gt 0 ] || exit $no_room
 
 download() {
+    # curl's own limit may hold only if the server names the length. A lower limit of the kernel stays in force.
+    # shellcheck disable=SC3045
+    ulimit -c 0
+    ulimit -f $((room / 512 + 1)) 2>/dev/null || true
+    code=0
     printf 'url = "%s"\n' "$(printf %s "$url" | sed 's/[\\"]/\\&/g')" |
-        curl --fail --silent --show-error --location --globoff --connect-timeout 15 --speed-time 120 \
-            --retry "${MUSTER_RETRIES:-3}" --proto "${MUSTER_PROTOCOLS:-all}" --config - --output "$work/file"
+        curl --fail --silent --show-error --location --globoff --connect-timeout 15 --speed-time 120 --max-filesize "$room" \
+            --retry "${MUSTER_RETRIES:-3}" --proto "${MUSTER_PROTOCOLS:-all}" --config - --output "$work/file" || code=$?
+    # These are the exit codes for the two limits. Others of curl must not be taken for those of this script.
+    case $code in
+    0) ;;
+    63 | 153) exit $no_room ;;
+    *) exit 1 ;;
+    esac
 }
 
 export_commit() {
@@ -34,7 +46,7 @@ export_commit() {
     mkdir "$GIT_DIR/info"
     echo '* -export-ignore -export-subst -filter' >"$GIT_DIR/info/attributes"
     git -c tar.umask=022 -c core.autocrlf=false archive --format=tar --output="$work/file" "$1"
+    rm -rf "$GIT_DIR" "$work/login"
 }
 
 if [ -n "${MUSTER_COMMIT-}" ]; then export_commit "$MUSTER_COMMIT"; else download; fi
-mv -f "$work/file" "$1"

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use muster_api::access::{Credentials, Session};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::apply::subprocess;
 use crate::resources::sshd_settings;
 
 /// The oldest first.
@@ -115,9 +115,9 @@ fn logins(processes: &[i32]) -> BTreeMap<i32, Login> {
     if processes.is_empty() {
         return BTreeMap::new();
     }
-    let mut journal = Command::new("journalctl");
-    journal.args(["--quiet", "--boot", "--no-pager", "_UID=0"]).args(processes.iter().map(|id| format!("_PID={id}")));
-    let journal = journal.stdin(Stdio::null()).output().map(|output| output.stdout).unwrap_or_default();
+    let mut journal = muster_program::command("journalctl", &["--quiet", "--boot", "--no-pager", "_UID=0"]);
+    journal.args(processes.iter().map(|id| format!("_PID={id}")));
+    let journal = subprocess::ask(journal).map(|finished| finished.stdout).unwrap_or_default();
 
     let files = LOGS.iter().filter_map(|path| fs_err::File::open(path).ok());
     let lines = files.flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));

@@ -7,10 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use muster_api::LogStream;
+use muster_program::{Output, Piece, Running};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
-
-use crate::apply::subprocess::{Output, Piece, Running};
 
 /// Maximum length of a message from the script.
 const SAYING_BYTES_MAX: usize = 128;

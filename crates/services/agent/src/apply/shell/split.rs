@@ -4,10 +4,11 @@
 use std::io;
 use std::path::Path;
 
+use muster_program::Program;
+
 use super::script::{Places, SHELL, group, script};
+use crate::apply::limit::COMMAND_TIMEOUT;
 use crate::apply::subprocess;
-use crate::exec::{Process, exit_code};
-use muster_sys::session::Session;
 
 /// Items that run as one piece of shell code: `first..end` of the list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,10 +120,8 @@ async fn passes(text: &str, scratch: &Path) -> io::Result<bool> {
     let path = scratch.with_extension("check");
     super::session::write_private(&path, text)?;
     let mut command = subprocess::command(Path::new(SHELL), &["-n"]);
-    command.arg(&path).stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
-    let process = Process::start(Session::default(), command).map_err(io::Error::other)?;
-    let end = process.ended().await?;
-    Ok(exit_code(end) == 0)
+    command.arg(&path);
+    Ok(Program::new(command, COMMAND_TIMEOUT).without_output().run().await?.is_success())
 }
 
 #[cfg(test)]

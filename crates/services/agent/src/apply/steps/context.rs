@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_cloudinit::{Barred, Item, Step};
+use muster_program::{Output, Systemctl};
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
 use muster_types::host_facts::HostFacts as _;
@@ -14,7 +15,7 @@ use super::directory::{Answers, Directory};
 use super::error::StepError;
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
-use crate::apply::subprocess::{Output, StepLog};
+use crate::apply::subprocess::StepLog;
 use crate::resources::facts::HostFiles;
 
 /// The node, or in tests a folder in its place.
@@ -81,6 +82,11 @@ impl Machine {
 
     pub(in crate::apply) fn has_systemd(&self) -> bool {
         self.facts().has_systemd()
+    }
+
+    /// `None` if the node does not run systemd.
+    pub(in crate::apply) fn systemctl(&self) -> Option<Systemctl> {
+        Systemctl::below(&self.root).filter(|_| self.has_systemd())
     }
 
     pub(in crate::apply) fn facts(&self) -> HostFiles<'_> {

@@ -42,6 +42,8 @@ pub(crate) enum StepError {
         #[source]
         source: io::Error,
     },
+    #[error(transparent)]
+    Systemctl(#[from] muster_program::SystemctlError),
     /// The exit code is reported separately from the message.
     #[error("{program} failed")]
     Exit { program: String, code: i32 },
@@ -83,6 +85,8 @@ pub(crate) enum StepError {
     UnplannedDowngrade { package: String },
     #[error("{name} does not have this commit")]
     NoCommit { name: String },
+    #[error("the download does not fit on the disk of {}, which keeps a reserve", folder.display())]
+    NoRoom { folder: PathBuf },
     #[error("the download is not unpacked")]
     Unpacking,
     #[error("the archive points outside its folder: {} is a link to {}", name.display(), target.display())]
@@ -159,6 +163,12 @@ impl StepError {
         move |source| Self::Read { path: path.to_owned(), source }
     }
 
+    /// Names the place of a temporary folder, which no longer exists when the user reads the message.
+    pub(crate) fn no_room(folder: &Path) -> Self {
+        let lasting = folder.iter().take_while(|name| !name.as_encoded_bytes().starts_with(b".muster-"));
+        Self::NoRoom { folder: lasting.collect() }
+    }
+
     pub(crate) fn exit_code(&self) -> Option<i32> {
         match self {
             Self::Exit { code, .. } | Self::Command { code } | Self::NoWayOut { code, .. } => Some(*code),
@@ -213,6 +223,9 @@ impl StepError {
             Self::OtherSource { .. } => "add the missing components there, or remove that entry",
             Self::UnplannedRemoval { .. } | Self::UnplannedDowngrade { .. } => {
                 "the next plan names that, so run `muster up` again if it is intended"
+            }
+            Self::NoRoom { .. } => {
+                "make room there: the node needs it for the download in /var/lib/muster, and again for the installed files"
             }
             Self::Locked => "check which program holds /etc/.pwd.lock, then try again",
             _ => "",

@@ -1,12 +1,13 @@
-//! Asks systemd about units. Blocks until it answers.
+//! Asks systemd about units, and passes orders to it.
 
 use std::collections::BTreeSet;
 
 use muster_cloudinit::{Step, StepKind};
+use muster_program::Systemctl;
 use muster_types::host_facts::UNIT_FOLDERS;
 use serde::{Deserialize, Serialize};
 
-use crate::apply::steps::{Machine, StepError};
+use crate::apply::steps::{Context, Machine, StepError};
 use crate::apply::subprocess;
 
 const PROPERTIES: &str =
@@ -122,8 +123,20 @@ fn show(machine: &Machine, patterns: &[&str]) -> Result<Vec<Status>, StepError> 
     Ok(output.split("\n\n").map(Status::parse).filter(|status| !status.id.is_empty()).collect())
 }
 
-/// Runs `systemctl`, and returns its output.
+/// Blocks until `systemctl` has ended, and returns its output. Without systemd, there is none.
 pub(in crate::apply) fn ask(machine: &Machine, arguments: &[&str]) -> Result<String, StepError> {
-    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else { return Ok(String::new()) };
-    subprocess::output_of(subprocess::command(&program, arguments))
+    let Some(systemctl) = machine.systemctl() else { return Ok(String::new()) };
+    Ok(systemctl.within(Systemctl::JOB_LIMIT).call_blocking(arguments)?)
+}
+
+/// Runs `systemctl` as a part of a step, with the step's log and time limit.
+pub(in crate::apply) async fn order(context: &mut Context<'_>, arguments: &[&str]) -> Result<(), StepError> {
+    let systemctl = Systemctl::below(context.machine.root()).ok_or_else(|| StepError::Program {
+        program: Systemctl::NAME.to_owned(),
+        source: std::io::ErrorKind::NotFound.into(),
+    })?;
+    match subprocess::run(context, systemctl.command(arguments)).await? {
+        0 => Ok(()),
+        code => Err(StepError::Exit { program: Systemctl::NAME.to_owned(), code }),
+    }
 }

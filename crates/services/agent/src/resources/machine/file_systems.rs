@@ -1,16 +1,16 @@
 //! Measures file systems, each on its own thread, and finds those that are full, broken or hung.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use muster_api::machine::{FileSystemFault, FileSystemProblem};
 use muster_api::{MountState, VolumeMount};
+use muster_program::{Program, RunError, command};
 use rustix::io::Errno;
 
 use super::layout::{Access, Layout};
-use super::probe::{Probe, run};
+use super::probe::Probe;
 use super::{HUNG_AFTER, PATIENCE};
 use crate::apply::Applier;
 use crate::resources::mounts::has_stopped;
@@ -152,14 +152,13 @@ fn measure(path: &str, written: Option<&Path>) -> Measurement {
 /// A process asks, because a thread cannot be ended: it would keep the mount busy when a run has to replace it, and on FUSE
 /// it would keep the agent from restarting.
 fn ask_server(path: &str, applier: &Applier) -> Option<Measurement> {
-    match run("stat", &["-f", "-c", "%b", "--", path], |waited| waited >= HUNG_AFTER || applier.is_busy()) {
-        Ok(printed) => Some(match BROKEN.into_iter().find(|reason| printed.text.contains(reason)) {
+    let stat = Program::new(command("stat", &["-f", "-c", "%b", "--", path]), HUNG_AFTER);
+    match stat.keeping_tail().stopping_when(|| applier.is_busy()).run_blocking() {
+        Ok(printed) => Some(match BROKEN.into_iter().find(|reason| printed.text().contains(reason)) {
             Some(reason) => Err(FileSystemProblem::Inaccessible { reason: reason.to_owned() }),
             None => Ok(None),
         }),
-        Err(error) if error.kind() == io::ErrorKind::TimedOut && !applier.is_busy() => {
-            Some(Err(FileSystemProblem::Hung))
-        }
+        Err(RunError::TimedOut { .. }) if !applier.is_busy() => Some(Err(FileSystemProblem::Hung)),
         Err(_) => None,
     }
 }

@@ -1,19 +1,10 @@
 //! Observes things that may never answer, such as a disk, without blocking the agent.
 
-use std::io::{self, Read as _};
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use muster_sys::SEARCH_PATH;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, timeout_at};
-
-const OUTPUT_BYTES_MAX: u64 = 1 << 20;
-/// How often the wait for a silent program checks whether to end it.
-const TICK: Duration = Duration::from_millis(50);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -100,48 +91,6 @@ fn start_thread() -> Option<mpsc::SyncSender<Job>> {
     Some(sender)
 }
 
-pub(super) struct Printed {
-    pub(super) is_success: bool,
-    /// Both streams.
-    pub(super) text: String,
-}
-
-/// Runs a program, and kills it with the error `TimedOut` when `gives_up` says so for the time that has passed. It blocks
-/// until the process is gone, so those that the kernel cannot end do not pile up.
-pub(super) fn run(program: &str, arguments: &[&str], gives_up: impl Fn(Duration) -> bool) -> io::Result<Printed> {
-    // Unlike a pipe, a socket has a time limit for reads.
-    let (ours, theirs) = UnixStream::pair()?;
-    ours.set_read_timeout(Some(TICK))?;
-    let mut child = Command::new(program)
-        .args(arguments)
-        .env_clear()
-        .env("PATH", SEARCH_PATH)
-        .current_dir("/")
-        .stdin(Stdio::null())
-        .stdout(OwnedFd::from(theirs.try_clone()?))
-        .stderr(OwnedFd::from(theirs))
-        .spawn()?;
-
-    let begun = Instant::now();
-    let mut output = ours.take(OUTPUT_BYTES_MAX);
-    let mut bytes = Vec::new();
-    let read = loop {
-        match output.read_to_end(&mut bytes) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            result => break result,
-        }
-        if gives_up(begun.elapsed()) {
-            break Err(io::ErrorKind::TimedOut.into());
-        }
-    };
-    drop(output);
-    if read.is_err() {
-        child.kill().ok();
-    }
-    let is_success = child.wait()?.success();
-    read.map(|_| Printed { is_success, text: String::from_utf8_lossy(&bytes).into_owned() })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -162,11 +111,5 @@ mod tests {
         probe.start(Duration::from_hours(1), || None);
         probe.wait().await;
         assert_eq!(probe.last(), Some(&"first"));
-    }
-
-    #[test]
-    fn a_silent_program_is_ended() {
-        assert_eq!(run("echo", &["text"], |_| false).unwrap().text, "text\n");
-        assert_eq!(run("sleep", &["1000"], |_| true).err().unwrap().kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use muster_api::machine::MachineFault;
+use muster_program::{Program, command};
 use serde_json::Value;
 
-use super::probe::{Probe, run};
+use super::probe::Probe;
 use super::{PATIENCE, changed_at, read, unobserved};
 
 const PROGRAMS: [&str; 3] = ["/usr/local/sbin/smartctl", "/usr/local/bin/smartctl", "/usr/sbin/smartctl"];
@@ -67,7 +68,8 @@ impl Smart {
 fn examine(program: &str, mut known: Disks) -> Disks {
     // The exit code also stands for old entries in a disk's logs.
     let ask = |arguments: &[&str]| {
-        serde_json::from_str::<Value>(&run(program, arguments, |waited| waited >= TIME_LIMIT).ok()?.text).ok()
+        let finished = Program::new(command(program, arguments), TIME_LIMIT).run_blocking().ok()?;
+        serde_json::from_str::<Value>(&finished.text()).ok()
     };
     let Some(scan) = ask(&["--scan", "--json"]) else { return known };
     let mut disks = Disks::new();

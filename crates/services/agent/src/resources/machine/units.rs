@@ -3,8 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use muster_api::machine::MachineFault;
+use muster_program::Systemctl;
 
-use super::probe::{Probe, run};
+use super::probe::Probe;
 use super::{PATIENCE, changed_at, unobserved};
 use crate::apply::Declared;
 
@@ -80,11 +81,8 @@ impl Units {
 fn list() -> Result<Vec<Unit>, String> {
     let arguments =
         ["show", "--state=failed,auto-restart", PROPERTIES, "*.service", "*.socket", "*.timer", "*.path", "*.swap"];
-    let printed = run("systemctl", &arguments, |waited| waited >= TIME_LIMIT);
-    match printed.map_err(|error| format!("systemctl: {error}"))? {
-        printed if printed.is_success => Ok(printed.text.split("\n\n").filter_map(parse).collect()),
-        printed => Err(format!("systemctl: {:.200}", printed.text.lines().next().unwrap_or("it has failed"))),
-    }
+    let printed = Systemctl::default().within(TIME_LIMIT).call_blocking(&arguments);
+    Ok(printed.map_err(|error| error.to_string())?.split("\n\n").filter_map(parse).collect())
 }
 
 /// Leaves out units that were removed or masked, those of log-ins, and those of Muster's services, which have their own

@@ -14,6 +14,7 @@ use muster_wireguard::{INTERFACE, NETWORKS_SCRIPT, Report, Status, networks_in, 
 use super::network::{Candidate, TunnelEnd};
 use super::{INVITED, Network, Settings, site_address};
 use crate::agents::link::{Agents, Replies};
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::inspect::facts::{agents, query_agents};
 use crate::inspect::foreign_data::host_of;
@@ -313,7 +314,8 @@ pub(crate) async fn site_networks(
         networks.extend(own.filter(IpAddr::is_ipv4).and_then(|address| parse_network(&address.to_string())));
         // A host that does not answer is reported by its own check.
         if let Some((hosts, host)) = config.providers.existing_hosts().zip(host_of(node))
-            && let Ok(Ok(text)) = tokio::time::timeout(config.limits.list, hosts.run(host, NETWORKS_SCRIPT)).await
+            && let Ok(text) =
+                NodeScript::new(NETWORKS_SCRIPT, config.limits.list).stdout(Access::Login(hosts, host)).await
         {
             networks.extend(networks_in(&text).into_iter().map(ipnet::IpNet::V4));
         }

@@ -2,22 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::process::Stdio;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use muster_cloudinit::{Pin, Source, Step, StepKind, parse_document};
+use muster_program::{Program, Room, RunError};
 use muster_types::Phase;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
+use tokio::time::Instant;
 
 use crate::agents::link::AgentLink;
+use crate::agents::script::{Access, NodeScript};
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 
 /// Where agents look before they fetch anything.
 const FOLDER: &str = "/var/lib/muster/apply/downloads";
-const FILE: &str = "download";
+/// A folder in it for a file that is arriving. The agent deletes such folders at the end of each run.
+const PARTIAL: &str = "arriving";
 const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The steps for which a node asks before its first change. The large archives of recipes are not among them, since a new
@@ -37,8 +42,8 @@ pub(crate) async fn send(node: &mut NodeRun<'_>, link: &dyn AgentLink, document:
     node.run.hold.check()?;
     node.enter(Phase::Configuring, &format!("{source}, which it cannot fetch itself")).await;
 
-    let sent = tokio::time::timeout(limit.unwrap_or(TIMEOUT), transfer(node, link, &source)).await;
-    let Err(reason) = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else { return Ok(true) };
+    let deadline = Instant::now() + limit.unwrap_or(TIMEOUT);
+    let Err(reason) = transfer(node, link, &source, deadline).await else { return Ok(true) };
     if reason.kind() == io::ErrorKind::InvalidData {
         let fault = Fault::new(format!("{id} failed: {reason}"), "correct its address, or what it is pinned to");
         return Err(Fault { step: Some(id.to_owned()), ..fault }.into());
@@ -50,44 +55,79 @@ pub(crate) async fn send(node: &mut NodeRun<'_>, link: &dyn AgentLink, document:
     Ok(false)
 }
 
-async fn transfer(node: &NodeRun<'_>, link: &dyn AgentLink, source: &Source) -> io::Result<()> {
+async fn transfer(node: &NodeRun<'_>, link: &dyn AgentLink, source: &Source, deadline: Instant) -> io::Result<()> {
     let name = source.file_name();
-    let mut known = node.run.downloads.lock().await;
+    let mut known = tokio::time::timeout_at(deadline, node.run.downloads.lock()).await?;
     if !known.contains_key(&name) {
-        known.insert(name.clone(), fetch(source).await);
+        known.insert(name.clone(), fetch(source, time_until(deadline)).await);
     }
-    let file =
-        known[&name].as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.path().join(FILE);
+    let folder = known[&name].as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+    let file = folder.path().join(Source::FILE);
     drop(known);
 
+    let copied = copy(link, &file, &name, deadline).await;
+    if copied.is_err() {
+        let remove = format!("rm -rf {FOLDER}/{PARTIAL}");
+        NodeScript::new(&remove, node.run.config.limits.ask).output(link).await.ok();
+    }
+    copied
+}
+
+async fn copy(link: &dyn AgentLink, file: &Path, name: &str, deadline: Instant) -> io::Result<()> {
+    let size = fs_err::metadata(file)?.len();
+    let measure = format!("umask 077; mkdir -p {FOLDER} && cd {FOLDER} && {}", Room::SCRIPT);
+    let measured = NodeScript::new(&measure, time_until(deadline)).stdout(Access::Agent(link)).await;
+    let room = Room::parse(&measured.map_err(io::Error::other)?);
+    let room = room.ok_or_else(|| io::Error::other(format!("the free space of {FOLDER} is unknown")))?;
+    if size > room.bytes {
+        return Err(io::Error::other(format!("it does not fit on the disk of {FOLDER}, which keeps a reserve")));
+    }
+
     // A lost connection looks like the end of the input.
-    let size = fs_err::metadata(&file)?.len();
-    let command = format!(
-        "umask 077; mkdir -p {FOLDER} && cd {FOLDER} && cat >sent && [ $(wc -c <sent) = {size} ] && mv sent {name}"
+    let receive = format!(
+        "umask 077; cd {FOLDER} && mkdir -p {PARTIAL} && cat >{PARTIAL}/file && [ $(wc -c <{PARTIAL}/file) = {size} ] && \
+         mv {PARTIAL}/file {name}"
     );
-    match link.feed(&command, &file).await.map_err(io::Error::other)? {
+    match NodeScript::feed(link, &receive, file, time_until(deadline)).await.map_err(io::Error::other)?.code {
         0 => Ok(()),
         _ => Err(io::Error::other(format!("it cannot be written to {FOLDER}"))),
     }
 }
 
+fn time_until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
+}
+
 /// Files of this machine are never fetched: the cluster file may come from a client of a controller.
 /// `InvalidData` means that the server has something else.
-async fn fetch(source: &Source) -> io::Result<TempDir> {
+async fn fetch(source: &Source, limit: Duration) -> io::Result<TempDir> {
     let folder = tempfile::Builder::new().prefix("muster-download-").tempdir()?;
-    let file = folder.path().join(FILE);
-    let mut command = tokio::process::Command::new("sh");
-    command.args(["-c", Source::SCRIPT, "fetch"]).arg(&file).envs(source.variables());
-    command.env("MUSTER_PROTOCOLS", "=http,https,ftp").stdin(Stdio::null()).kill_on_drop(true);
-    let output = command.output().await?;
-    if !output.status.success() {
-        let is_wrong = output.status.code() == Some(Source::NO_COMMIT);
-        let kind = if is_wrong { io::ErrorKind::InvalidData } else { io::ErrorKind::Other };
-        return Err(io::Error::new(kind, String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()));
+    let room = Room::of(folder.path())?;
+    let mut command = Command::new("sh");
+    command.args(["-c", Source::SCRIPT, "fetch"]).arg(folder.path()).arg(room.bytes.to_string());
+    command.envs(source.variables()).env("MUSTER_PROTOCOLS", "=http,https,ftp").stdin(Stdio::null());
+    let program = Program::new(command, limit).ending_with_caller(folder.path());
+
+    let no_room = || {
+        let place = std::env::temp_dir();
+        io::Error::other(format!(
+            "it does not fit into {} of this machine; `TMPDIR` sets another folder",
+            place.display()
+        ))
+    };
+    let finished = match program.stopping_when(|| Room::is_used_up(folder.path())).run().await {
+        Err(RunError::Stopped) => return Err(no_room()),
+        result => result?,
+    };
+    match finished.code() {
+        0 => {}
+        Source::NO_ROOM => return Err(no_room()),
+        Source::NO_COMMIT => return Err(io::Error::new(io::ErrorKind::InvalidData, finished.first_error())),
+        _ => return Err(io::Error::other(finished.first_error())),
     }
 
     let Pin::Sha256(wanted) = &source.pin else { return Ok(folder) };
-    let mut opened = fs_err::tokio::File::open(&file).await?;
+    let mut opened = fs_err::tokio::File::open(folder.path().join(Source::FILE)).await?;
     let mut hash = Sha256::new();
     let mut buffer = vec![0; 256 << 10];
     while let length @ 1.. = opened.read(&mut buffer).await? {

@@ -1,12 +1,12 @@
 //! Installs packages on a node that cannot download them: the provider downloads them, as for images, and they are copied.
 
-use futures_util::StreamExt as _;
-use muster_api::{EventBody, LogStream};
+use muster_api::EventBody;
 use muster_provider::{ImageBuilder, ImageRequest};
 use muster_stdx::chain;
 use muster_types::Phase;
 
-use crate::agents::link::{AgentLink, LinkError, RunEvent};
+use crate::agents::link::{AgentLink, RunEvent};
+use crate::agents::script::{Access, NodeScript, ScriptError};
 use crate::node::configure::PACKAGES;
 use crate::node::context::NodeRun;
 use crate::run::fault::Stop;
@@ -15,8 +15,6 @@ use crate::run::fault::Stop;
 const STATUS: &str = "cat /var/lib/dpkg/status";
 /// Folder for the files on the node until they are installed.
 const FOLDER: &str = "/var/cache/muster-packages";
-/// Larger than the status file of any node; it is held in memory.
-const STATUS_BYTES_MAX: usize = 64 << 20;
 
 /// Called after the step `packages` has failed on the node. Returns true if they are installed now. If not, the reason is
 /// only a warning, since the node's own error is reported anyway.
@@ -44,53 +42,42 @@ async fn transfer(
     image_builder: &dyn ImageBuilder,
     request: &ImageRequest,
 ) -> Result<bool, String> {
-    let lost = |error: LinkError| error.to_string();
-    let (code, status) = run_on_node(node, link, STATUS, false).await.map_err(lost)?;
-    if code != 0 {
-        return Ok(false);
-    }
+    let lost = |error: ScriptError| error.to_string();
+    let limit = node.run.config.limits.image_build;
+    let status = match NodeScript::new(STATUS, limit).stdout(Access::Agent(link)).await {
+        Err(ScriptError::Failed { .. }) => return Ok(false),
+        result => result.map_err(lost)?,
+    };
     let files = image_builder.packages(request, &status, &|_| {}).await.map_err(|error| chain(&error))?;
     if files.is_empty() {
         return Ok(false);
     }
     let clear = format!("rm -rf {FOLDER} && mkdir -m 700 {FOLDER}");
-    run_on_node(node, link, &clear, false).await.map_err(lost)?;
+    NodeScript::new(&clear, limit).output(link).await.map_err(lost)?;
     for file in &files {
         let name = file.file_name().unwrap_or_default().to_string_lossy().replace('\'', "");
-        let code = link.feed(&format!("cat > '{FOLDER}/{name}'"), file).await.map_err(lost)?;
-        if code != 0 {
+        let written = NodeScript::feed(link, &format!("cat > '{FOLDER}/{name}'"), file, limit).await.map_err(lost)?;
+        if written.code != 0 {
             return Err(format!("{name} cannot be written to {FOLDER}"));
         }
     }
     let install =
         format!("cd {FOLDER} || exit 1; packages_install ./*.deb; code=$?; cd /; rm -rf {FOLDER}; exit $code");
-    let (code, _) = run_on_node(node, link, &muster_cloudinit::host::script(&install), true).await.map_err(lost)?;
+    let install = muster_cloudinit::host::script(&install);
+    let code = run_reported(node, link, NodeScript::new(&install, limit)).await.map_err(lost)?;
     if code == 0 { Ok(true) } else { Err(format!("apt-get failed with exit code {code}; its output says why")) }
 }
 
-/// Runs a command to its end; returns what it printed.
-async fn run_on_node(
-    node: &NodeRun<'_>,
-    link: &dyn AgentLink,
-    command: &str,
-    reported: bool,
-) -> Result<(i32, String), LinkError> {
-    let mut events = link.run(command).await?;
-    let mut printed = String::new();
-    while let Some(event) = events.next().await {
-        match event? {
-            RunEvent::Ended { code } => return Ok((code, printed)),
-            RunEvent::Output { stream, text } if reported => {
-                node.run
-                    .emitter
-                    .emit(EventBody::Output { node: node.name().clone(), step: PACKAGES.to_owned(), stream, text })
-                    .await;
+/// Shows the output as that of the step, and returns the exit code.
+async fn run_reported(node: &NodeRun<'_>, link: &dyn AgentLink, script: NodeScript<'_>) -> Result<i32, ScriptError> {
+    let mut running = script.start(link).await?;
+    loop {
+        match running.next().await? {
+            RunEvent::Ended { code } => return Ok(code),
+            RunEvent::Output { stream, text } => {
+                let output = EventBody::Output { node: node.name().clone(), step: PACKAGES.to_owned(), stream, text };
+                node.run.emitter.emit(output).await;
             }
-            RunEvent::Output { stream: LogStream::Stdout, text } if printed.len() < STATUS_BYTES_MAX => {
-                printed += &(text + "\n");
-            }
-            RunEvent::Output { .. } => {}
         }
     }
-    Err(LinkError::Unreachable { reason: "the connection was closed before the command finished".to_owned() })
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::StreamExt as _;
 use muster_api::LogStream;
 use muster_provider::{Disks, ProviderError};
 use muster_stdx::Backoff;
 use muster_types::MachineId;
 use muster_volume::{AddedDisk, MissingSupport, Refusal, Report, Source, Step, plan_resumption, report_script};
 
-use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
+use crate::agents::link::{AgentLink, LinkError, RunEvent};
+use crate::agents::script::{NodeScript, ScriptError};
 use crate::{EngineError, Providers};
 
 /// Far more than the reports of 200 disks.
@@ -190,41 +190,38 @@ impl<'a> VolumeNode<'a> {
         Ok(Some(listed.map(|disk| AddedDisk { name: disk.name, size: disk.size, serial: disk.serial }).collect()))
     }
 
-    async fn start(&self, script: &str) -> Result<LinkStream<RunEvent>, LinkError> {
-        Backoff::from_millis(100, 2000)
-            .tries(CONNECT_TRIES)
-            .retry(|| self.link.run(script), LinkError::is_temporary)
-            .await
-    }
-
     async fn run(&self, action: &str, script: &str, limit: Duration) -> Result<String, VolumeError> {
         let failed = |output: String| VolumeError::Failed { action: action.to_owned(), output };
-        let running = async {
-            let mut events = self.start(script).await?;
-            let (mut stdout, mut errors) = (String::new(), Vec::new());
-            while let Some(event) = events.next().await {
-                match event? {
-                    RunEvent::Ended { code: 0 } => return Ok(stdout),
-                    RunEvent::Ended { code } if errors.is_empty() => return Err(failed(format!("exit code {code}"))),
-                    RunEvent::Ended { .. } => return Err(failed(errors.join(" "))),
-                    RunEvent::Output { stream: LogStream::Stdout, text } => {
-                        if let Some(progress) = text.strip_prefix("progress: ") {
-                            self.progress.detail(progress.trim()).await;
-                        } else if text.contains("Moved: ") {
-                            self.progress.detail(text.trim()).await;
-                        } else if stdout.len() < OUTPUT_BYTES_MAX {
-                            stdout.extend([text.as_str(), "\n"]);
-                        }
-                    }
-                    RunEvent::Output { text, .. } => {
-                        errors.push(text.trim().to_owned());
-                        errors.drain(..errors.len().saturating_sub(ERROR_LINES_MAX));
+        let lost = |error: ScriptError| match error {
+            ScriptError::TimedOut => failed(format!("it did not end within {} s", limit.as_secs())),
+            error => VolumeError::Link(error.into()),
+        };
+        let is_temporary = |error: &ScriptError| matches!(error, ScriptError::Link(error) if error.is_temporary());
+        let backoff = Backoff::from_millis(100, 2000).tries(CONNECT_TRIES);
+        let started = backoff.retry(|| NodeScript::new(script, limit).start(&*self.link), is_temporary).await;
+        let mut running = started.map_err(lost)?;
+
+        let mut stdout = String::new();
+        let mut errors = Vec::new();
+        loop {
+            match running.next().await.map_err(lost)? {
+                RunEvent::Ended { code: 0 } => return Ok(stdout),
+                RunEvent::Ended { code } if errors.is_empty() => return Err(failed(format!("exit code {code}"))),
+                RunEvent::Ended { .. } => return Err(failed(errors.join(" "))),
+                RunEvent::Output { stream: LogStream::Stdout, text } => {
+                    if let Some(progress) = text.strip_prefix("progress: ") {
+                        self.progress.detail(progress.trim()).await;
+                    } else if text.contains("Moved: ") {
+                        self.progress.detail(text.trim()).await;
+                    } else if stdout.len() < OUTPUT_BYTES_MAX {
+                        stdout.extend([text.as_str(), "\n"]);
                     }
                 }
+                RunEvent::Output { text, .. } => {
+                    errors.push(text.trim().to_owned());
+                    errors.drain(..errors.len().saturating_sub(ERROR_LINES_MAX));
+                }
             }
-            Err(LinkError::Unreachable { reason: "the connection was closed during a step".to_owned() }.into())
-        };
-        let late = |_| Err(failed(format!("it did not end within {} s", limit.as_secs())));
-        tokio::time::timeout(limit, running).await.unwrap_or_else(late)
+        }
     }
 }

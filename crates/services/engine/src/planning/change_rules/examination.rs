@@ -7,8 +7,7 @@ use super::finding::Finding;
 pub(crate) use super::script::Scope;
 use super::script::Script;
 use crate::Redactor;
-use crate::agents::output::collect;
-use crate::inspect::foreign_data::Access;
+use crate::agents::script::{Access, NodeScript, ScriptError};
 
 /// The folder of the script has a random name, which must not change the hash of a plan.
 const STAGE: &str = "/run/muster-check.";
@@ -31,9 +30,13 @@ impl Examiner<'_> {
     /// Returns no finding only if every command has ended without an objection.
     pub(crate) async fn examine(&self, edit: &Edit, scope: Scope) -> Vec<Finding> {
         let Some(script) = Script::new(self.node, edit, scope) else { return Vec::new() };
-        let answer = tokio::time::timeout(script.timeout(), self.run(&script)).await;
+        let answer = NodeScript::secret(&script.text(), script.timeout()).stdout(self.access).await;
+        let answer = answer.map_err(|error| match error {
+            ScriptError::Failed { reason } => format!("it cannot run: {reason}"),
+            error => error.to_string(),
+        });
         let subjects = script.subjects.iter();
-        let mut findings: Vec<Finding> = match answer.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
+        let mut findings: Vec<Finding> = match answer {
             Ok(output) => {
                 let output = self.cleaned(&output);
                 subjects.enumerate().flat_map(|(number, subject)| subject.findings(number, &output)).collect()
@@ -50,18 +53,6 @@ impl Examiner<'_> {
             is_new
         });
         findings
-    }
-
-    async fn run(&self, script: &Script) -> Result<String, String> {
-        let text = script.text();
-        match self.access {
-            Access::Login(hosts, host) => hosts.run(host, text.expose()).await.map_err(|error| error.message),
-            Access::Agent(link) => {
-                let events = link.run_script(&text).await.map_err(|error| error.to_string())?;
-                let output = collect(events).await.map_err(|error| error.to_string())?;
-                if output.code == 0 { Ok(output.stdout) } else { Err(format!("it cannot run: {}", output.last_error)) }
-            }
-        }
     }
 
     fn cleaned(&self, text: &str) -> String {

@@ -7,8 +7,9 @@ use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::agents::script::Access;
 use crate::compile::{DesiredNode, HookKind};
-use crate::inspect::foreign_data::{Access, find, host_of};
+use crate::inspect::foreign_data::{find, host_of};
 use crate::planning::prepared::Prepared;
 use crate::report::file_changes::Comparison;
 use crate::run::access::differs;

@@ -1,17 +1,22 @@
 //! Sends an order to a node's program for backups, and reads its messages.
 
-use futures_util::StreamExt as _;
+use std::time::Duration;
+
 use muster_api::StatusReply;
 use muster_backup::{Fault, Message, Order, PROGRAM, STATUS_PART, Status};
 use muster_types::Redacted;
 use serde::Deserialize as _;
 
-use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
+use crate::agents::link::{AgentLink, RunEvent};
+use crate::agents::script::{NodeScript, RunningScript, ScriptError};
+
+/// A first backup over a slow link takes days.
+const ORDER_LIMIT: Duration = Duration::from_hours(30 * 24);
 
 /// An order in progress. Dropping it kills the program, and the same order continues later.
 pub struct Call {
     /// `None` after the last message.
-    events: Option<Result<LinkStream<RunEvent>, LinkError>>,
+    events: Option<Result<RunningScript, ScriptError>>,
     has_failed: bool,
     last_line: String,
 }
@@ -26,7 +31,7 @@ impl Call {
         // JSON has no line breaks, and no process gets the passwords as arguments.
         let script = format!("exec {PROGRAM} order <<'END'\n{}\nEND\n", serde_json::json!(order));
         Self {
-            events: Some(link.run_script(&Redacted::new(script)).await),
+            events: Some(NodeScript::secret(&Redacted::new(script), ORDER_LIMIT).start(link).await),
             has_failed: false,
             last_line: String::new(),
         }
@@ -37,10 +42,10 @@ impl Call {
         let cause = loop {
             let event = match self.events.as_mut()? {
                 Ok(events) => events.next().await,
-                Err(error) => Some(Err(error.clone())),
+                Err(error) => Err(error.clone()),
             };
             match event {
-                Some(Ok(RunEvent::Output { text, .. })) => match serde_json::from_str(&text) {
+                Ok(RunEvent::Output { text, .. }) => match serde_json::from_str(&text) {
                     Ok(message) => {
                         self.has_failed |= matches!(message, Message::Failed { .. });
                         return Some(message);
@@ -48,12 +53,11 @@ impl Call {
                     Err(_) if self.last_line.is_empty() => self.last_line = text,
                     Err(_) => {}
                 },
-                Some(Ok(RunEvent::Ended { code })) if code == 0 || code == 1 && self.has_failed => break None,
-                Some(Ok(RunEvent::Ended { code })) => {
+                Ok(RunEvent::Ended { code }) if code == 0 || code == 1 && self.has_failed => break None,
+                Ok(RunEvent::Ended { code }) => {
                     break Some(format!("{PROGRAM} has the exit code {code}: {}", self.last_line));
                 }
-                Some(Err(error)) => break Some(error.to_string()),
-                None => break Some("the connection was closed".to_owned()),
+                Err(error) => break Some(error.to_string()),
             }
         };
         self.events = None;

@@ -9,9 +9,10 @@ use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::compile::OtherAddresses;
-use crate::inspect::foreign_data::{Access, host_of};
+use crate::inspect::foreign_data::host_of;
 use crate::inspect::protection::{holds_data, is_protected};
 use crate::planning::change_rules::edit::{Before, Edit};
 use crate::planning::change_rules::examination::{self, Examiner, Scope};
@@ -209,7 +210,7 @@ impl Candidate<'_> {
                 let hosts = config.providers.existing_hosts().filter(|_| before.record.is_none())?;
                 let host = host_of(self.node)?;
                 // A host that is off must not stop the others.
-                hosts.run(host, "true").await.ok()?;
+                NodeScript::new("true", config.limits.reach).stdout(Access::Login(hosts, host)).await.ok()?;
                 Access::Login(hosts, host)
             }
         };

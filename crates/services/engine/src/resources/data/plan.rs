@@ -8,8 +8,9 @@ use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind, fold_names};
 
+use crate::agents::script::Access;
 use crate::compile::{DeclaredData, DesiredNode, HookKind};
-use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
+use crate::inspect::foreign_data::{find, host_of, places, unclaimed};
 use crate::inspect::held_data::{claims_of, has_survived, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data, lifting, protected_without_record};

@@ -9,6 +9,7 @@ use muster_plan::{ResourceChange, ResourceVerb, Verb};
 use muster_store::NodeRecord;
 use muster_types::{PlaceIdentity, ResourceKind};
 
+use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::held_data::is_lost;
@@ -56,8 +57,8 @@ async fn on_host(
         let tests: Vec<_> =
             used.iter().map(|(path, it)| format!("has_survived {}", data_place(path, Some(it), true))).collect();
         let script = format!("set +eu\n{DATA_FUNCTIONS}if {}; then echo survived; fi", tests.join(" && "));
-        let answer = tokio::time::timeout(TIMEOUT, hosts.run(host, &script)).await.map_err(|_| "no answer in time")?;
-        if answer.map_err(|error| error.message)?.trim() == "survived" {
+        let answer = NodeScript::new(&script, TIMEOUT).stdout(Access::Login(hosts, host)).await;
+        if answer.map_err(|error| error.to_string())?.trim() == "survived" {
             let paths = used.into_keys().collect::<Vec<_>>().join(", ");
             let reason = format!("its disk has survived, so the node continues with the data in {paths}");
             entries.push(ResourceChange::new(ResourceVerb::Add, ResourceKind::Data, key, reason).on(&node.name));

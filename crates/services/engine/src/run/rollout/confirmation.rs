@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::agent::{ANSWER_LIMIT, TrialAgent};
 use crate::EngineConfig;
-use crate::agents::output::{Output, output};
+use crate::agents::script::{NodeScript, Output, ScriptError};
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
@@ -99,11 +99,11 @@ async fn attempt(node: &NodeRun<'_>, agent: TrialAgent<'_>, subject: Subject<'_>
         Subject::Access(program) => {
             log_in(node).await.map_err(Miss::Refused)?;
             let link = agent.config.links.node(agent.node, agent.address);
-            match timeout(ANSWER_LIMIT, output(&*link, &format!("{program} confirm"))).await {
-                Ok(Ok(Output { code: 0, .. })) => Ok(()),
-                Ok(Ok(Output { last_line, .. })) => Err(Miss::Refused(last_line)),
-                Ok(Err(error)) => Err(Miss::Refused(error.to_string())),
-                Err(_) => Err(Miss::Silent("no answer".to_owned())),
+            match NodeScript::new(&format!("{program} confirm"), ANSWER_LIMIT).output(&*link).await {
+                Ok(Output { code: 0, .. }) => Ok(()),
+                Ok(Output { last_line, .. }) => Err(Miss::Refused(last_line)),
+                Err(ScriptError::TimedOut) => Err(Miss::Silent("no answer".to_owned())),
+                Err(error) => Err(Miss::Refused(error.to_string())),
             }
         }
     }

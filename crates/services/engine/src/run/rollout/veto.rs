@@ -9,7 +9,7 @@ use muster_types::NodeName;
 use tokio::time::timeout;
 
 use super::agent::ANSWER_LIMIT;
-use crate::agents::output::collect;
+use crate::agents::script::NodeScript;
 use crate::run::RunContext;
 
 /// The script limits its own time; this limit is for a connection that has become silent.
@@ -33,12 +33,11 @@ pub(super) async fn vetoes(context: RunContext<'_>, records: &[NodeRecord]) -> B
 async fn objection(context: RunContext<'_>, record: &NodeRecord) -> Option<String> {
     let script = context.rollout.edits.get(&record.name)?.check.as_ref()?;
     let link = context.config.links.node(&record.name, *record.addresses.first()?);
-    let events = timeout(ANSWER_LIMIT, link.run_script(script)).await.ok()?.ok()?;
-    let cause = match timeout(SCRIPT_LIMIT, collect(events)).await {
-        Ok(Ok(output)) if output.code == 0 => return None,
-        Ok(Ok(output)) => output.last_line,
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "no answer in time".to_owned(),
+    let running = timeout(ANSWER_LIMIT, NodeScript::secret(script, SCRIPT_LIMIT).start(&*link)).await.ok()?.ok()?;
+    let cause = match running.output().await {
+        Ok(output) if output.code == 0 => return None,
+        Ok(output) => output.last_line,
+        Err(error) => error.to_string(),
     };
     Some(format!("the check of a recipe on {} stops the revert of all that change together: {cause}", record.name))
 }

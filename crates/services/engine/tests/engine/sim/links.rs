@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
 use muster_cloud_sim::dice::Dice;
 use muster_cloud_sim::life::Life;
-use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent};
+use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent, RunInput};
 use muster_provider::Dialer;
 use muster_provider::fake::Edge;
 use muster_types::{MachineId, NodeName, Redacted};
@@ -114,8 +114,9 @@ impl AgentLink for Link {
         self.send("checks", self.inner.checks(checks)).await
     }
 
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
-        self.send("run", self.inner.run(command)).await
+    #[expect(clippy::disallowed_methods, reason = "it passes the call on")]
+    async fn run(&self, command: &str, input: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
+        self.send("run", self.inner.run(command, input)).await
     }
 
     async fn ping(&self) -> Result<(), LinkError> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_api::Event;
 use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
-use muster_engine::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
+use muster_engine::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
 use muster_provider::fake::{Edge, FakeProvider};
 use muster_provider::{
     BuildProgress, BuiltImage, Capabilities, Dialer, Finding, ImageBuilder, ImageId, ImageRequest, Machine,
@@ -319,8 +319,9 @@ impl AgentLink for Mortal<Arc<dyn AgentLink>> {
         self.life.call("checks", self.inner.checks(checks)).await
     }
 
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
-        self.life.call("run", self.inner.run(command)).await
+    #[expect(clippy::disallowed_methods, reason = "it passes the call on")]
+    async fn run(&self, command: &str, input: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
+        self.life.call("run", self.inner.run(command, input)).await
     }
 
     async fn ping(&self) -> Result<(), LinkError> {

@@ -1,9 +1,11 @@
 //! Examines paths of data with the shell functions that guards and plans use too, and describes the results.
 
 use std::path::Path;
+use std::time::Duration;
 
 use muster_api::data::{DataProblem, DataState};
 use muster_cloudinit::host::{DATA_FUNCTIONS, data_place};
+use muster_program::{Finished, Program};
 use muster_types::PlaceIdentity;
 use muster_types::shell::quote;
 
@@ -33,14 +35,11 @@ pub(super) struct Finding {
 
 /// Blocks until the commands have ended. Returns their output, or `None` if they fail.
 pub(super) fn run(machine: &Machine, commands: &str) -> Option<String> {
-    let script = format!("{DATA_FUNCTIONS}{commands}");
-    let command = match machine.find("timeout") {
-        Some(timeout) => {
-            subprocess::command(&timeout, &["-s", "KILL", &SCRIPT_SECONDS.to_string(), SHELL, "-c", &script])
-        }
-        None => subprocess::command(Path::new(SHELL), &["-c", &script]),
-    };
-    subprocess::output_of(command).ok()
+    let mut command = subprocess::command(Path::new(SHELL), &["-c", &format!("{DATA_FUNCTIONS}{commands}")]);
+    command.current_dir(machine.root());
+    // A mount may start a daemon.
+    let program = Program::new(command, Duration::from_secs(SCRIPT_SECONDS)).leaving_background();
+    program.run_blocking().ok().filter(Finished::is_success).map(|finished| finished.text())
 }
 
 impl Place {

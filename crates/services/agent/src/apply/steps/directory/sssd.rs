@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use muster_program::Program;
+
 use crate::apply::steps::context::Machine;
 use crate::apply::subprocess;
 
@@ -43,9 +45,6 @@ fn sockets(machine: &Machine) -> Vec<PathBuf> {
 /// Empty without an answer.
 async fn ask(program: &Path, socket: &Path, question: &[&str]) -> String {
     let bus = format!("--bus=unix:path={}", socket.display());
-    let mut command = tokio::process::Command::from(subprocess::command(program, &[&bus, "--print-reply=literal"]));
-    match tokio::time::timeout(TIMEOUT, command.args(question).kill_on_drop(true).output()).await {
-        Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
-        _ => String::new(),
-    }
+    let command = subprocess::command(program, &[&[&bus, "--print-reply=literal"], question].concat());
+    Program::new(command, TIMEOUT).run().await.map(|finished| finished.text()).unwrap_or_default()
 }

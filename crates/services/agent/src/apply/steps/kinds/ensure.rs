@@ -1,16 +1,19 @@
 //! Runs a command if its test fails. Its `undo` runs only if that command has made the test pass.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use async_trait::async_trait;
 use muster_api::Notice;
 use muster_cloudinit::StepKind;
 use muster_cloudinit::{Effect, Ensure, Item, Step};
+use muster_program::Program;
+use muster_sys::session::End;
 use serde::{Deserialize, Serialize};
 
 use super::reload::run_script;
 use crate::apply::journal::StepDetails;
+use crate::apply::limit::COMMAND_TIMEOUT;
 use crate::apply::shell::SHELL;
 use crate::apply::steps::context::blocking;
 #[cfg(test)]
@@ -168,9 +171,11 @@ fn test_command(machine: &Machine, step: &Ensure) -> Command {
 }
 
 fn passes(machine: &Machine, step: &Ensure) -> Result<bool, StepError> {
-    let status = test_command(machine, step).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    let code = status.map_err(|source| StepError::Program { program: SHELL.to_owned(), source })?.code();
-    if let Some(verdict) = code.and_then(Ensure::verdict) {
+    let result = Program::new(test_command(machine, step), COMMAND_TIMEOUT).without_output().run_blocking();
+    let finished = result.map_err(|error| StepError::Program { program: SHELL.to_owned(), source: error.into() })?;
+    if let End::Code(code) = finished.end
+        && let Some(verdict) = Ensure::verdict(code)
+    {
         return Ok(verdict);
     }
     step.user.iter().try_for_each(|user| machine.directory().uid(user).map(drop))?;

@@ -11,6 +11,7 @@ use crate::apply::steps::files::{self, Access, Ids, make_folders, resolve};
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
+use crate::apply::steps::systemd;
 use crate::apply::steps::undo::fstab::{self, FSTAB, device_path, escape, is_swap};
 use crate::apply::steps::undo::{Edit, Ledger};
 use crate::apply::subprocess;
@@ -132,7 +133,7 @@ async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Appl
     }
     if rewritten && machine.has_systemd() {
         // Systemd has generated units from the old fstab, and would mount and unmount according to them.
-        subprocess::succeed(context, "systemctl", &["daemon-reload"]).await?;
+        systemd::order(context, &["daemon-reload"]).await?;
     }
     if is_mounted(mount) {
         if !rewritten || has_stayed || is_swap(mount) || is_foreign && mount.has_default_options() {

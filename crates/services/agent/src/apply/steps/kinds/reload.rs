@@ -6,6 +6,7 @@ use std::process::Command;
 use async_trait::async_trait;
 use muster_cloudinit::Reload;
 use muster_cloudinit::host;
+use muster_program::Output;
 
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::{self, SHELL};
@@ -14,7 +15,7 @@ use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, services, systemd};
-use crate::apply::subprocess::{self, Output};
+use crate::apply::subprocess;
 
 /// The name with which the shell starts its error messages.
 const SCRIPT: &str = "reload";

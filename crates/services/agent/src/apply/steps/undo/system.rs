@@ -1,7 +1,8 @@
 //! Runs programs of the host while it is restored.
 
-use std::process::Stdio;
 use std::time::Duration;
+
+use muster_program::Program;
 
 use crate::apply::steps::context::Machine;
 use crate::apply::subprocess;
@@ -9,15 +10,17 @@ use crate::apply::subprocess;
 /// Longer than systemd waits for a unit to stop.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Whether the program has succeeded in time.
+/// Whether the program has succeeded in time. A mount may leave a daemon.
 pub(super) async fn run(machine: &Machine, name: &str, arguments: &[&str]) -> bool {
     let Some(program) = machine.find(name) else { return false };
-    let mut command = tokio::process::Command::from(subprocess::command(&program, arguments));
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    matches!(tokio::time::timeout(TIMEOUT, command.status()).await, Ok(Ok(status)) if status.success())
+    let program = Program::new(subprocess::command(&program, arguments), TIMEOUT);
+    program.without_output().leaving_background().run().await.is_ok_and(|finished| finished.is_success())
 }
 
 /// Succeeds on a host without systemd.
 pub(in crate::apply) async fn systemctl(machine: &Machine, arguments: &[&str]) -> bool {
-    !machine.has_systemd() || run(machine, "systemctl", arguments).await
+    match machine.systemctl() {
+        Some(systemctl) => systemctl.call(arguments).await.is_ok(),
+        None => !machine.has_systemd(),
+    }
 }

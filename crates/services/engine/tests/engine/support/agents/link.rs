@@ -12,7 +12,7 @@ use muster_api::{
     LogStream, PREVIEW, REVOKE, REVOKED_PART, RevokeRequest, Revoked, StatusReply, TRIAL, TrialRequest, TrialStage,
     View,
 };
-use muster_engine::{AgentLink, Invitation, LinkError, LinkStream, RunEvent};
+use muster_engine::{AgentLink, Invitation, LinkError, LinkStream, RunEvent, RunInput};
 use muster_provider::{Machine, MachineState};
 use muster_types::{Generation, NodeName, Redacted, Timestamp};
 use serde_json::{Value, from_value, json};
@@ -232,7 +232,10 @@ impl AgentLink for Link {
     }
 
     /// `drain NODE` and `resume NODE` are understood where the configuration refers to the node.
-    async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
+    async fn run(&self, command: &str, input: RunInput<'_>) -> Result<LinkStream<RunEvent>, LinkError> {
+        if !matches!(input, RunInput::Nothing) {
+            return Err(LinkError::Unreachable { reason: "it does not accept input".to_owned() });
+        }
         let (machine, _) = self.enrolled()?;
         let mut state = self.agents.lock();
         // The first line of a hook sets its reason.

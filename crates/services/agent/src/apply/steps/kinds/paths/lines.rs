@@ -179,10 +179,12 @@ impl Edited {
 
     fn validate(&self, step: &Lines) -> Result<(), StepError> {
         for validator in step.validators.iter().filter(|_| self.old != self.new) {
-            let input = tempfile::tempfile().and_then(|file| file.write_all_at(&self.new, 0).map(|()| file));
+            let copy = tempfile::NamedTempFile::new();
+            let copy = copy.and_then(|copy| copy.as_file().write_all_at(&self.new, 0).map(|()| copy));
+            let copy = copy.map_err(StepError::write(&std::env::temp_dir()))?;
             let mut command = subprocess::command(Path::new(SHELL), &["-c", include_str!("validate.sh")]);
             command.env("MUSTER_FILE", &self.path).env("MUSTER_VALIDATOR", validator.expose());
-            command.stdin(input.map_err(StepError::write(&std::env::temp_dir()))?);
+            command.arg(copy.path());
             if let Err(StepError::Program { source, .. }) = subprocess::output_of(command) {
                 let output = if self.mode & 0o004 == 0 {
                     "its output may quote this private file".to_owned()

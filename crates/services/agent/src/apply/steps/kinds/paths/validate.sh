@@ -1,8 +1,6 @@
-# Runs $MUSTER_VALIDATOR while its input appears at $MUSTER_FILE, which only that command sees.
+# Runs $MUSTER_VALIDATOR while the file $0 appears at $MUSTER_FILE, which only that command sees.
 set -eu
-copy=$(mktemp)
-trap 'rm -f "$copy"' EXIT
-cat >"$copy"
+copy=$0
 exec >&2 </dev/null
 # shellcheck disable=SC2016
 set -- timeout -s KILL 60 sh -ec 'eval "$MUSTER_VALIDATOR"'

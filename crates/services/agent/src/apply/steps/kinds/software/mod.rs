@@ -9,7 +9,7 @@ pub(crate) mod repository;
 pub(in crate::apply) mod source;
 mod update;
 
-use std::path::Path;
+use std::io;
 
 use muster_cloudinit::setup::Setup;
 use muster_cloudinit::{Step, StepHash, StepKind};
@@ -61,14 +61,20 @@ fn take_over(context: &Context<'_>) -> Result<(), StepError> {
     paths.into_iter().try_for_each(|path| Ledger::on(machine).discard_file(&machine.inside(&path)))
 }
 
-/// The URL may contain a secret, so curl gets it in a file.
-async fn download(context: &mut Context<'_>, url: &str, to: &Path, options: &[&str]) -> Result<(), StepError> {
-    let settings = context.scratch.join("curl");
+/// Returns the content of a small file. The URL may contain a secret, so curl gets it in a file.
+async fn download(context: &mut Context<'_>, url: &str, options: &[&str]) -> Result<Vec<u8>, StepError> {
+    let folder = source::temporary_folder(context.scratch)?;
+    let settings = folder.path().join("curl");
     let url = url.trim().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
     shell::write_private(&settings, &format!("url = \"{url}\"\n")).map_err(StepError::write(&settings))?;
 
-    let [settings, to] = [settings.as_path(), to].map(Path::to_string_lossy);
-    let arguments =
-        ["--fail", "--silent", "--show-error", "--location", "--retry", "3", "--config", &settings, "--output", &to];
-    subprocess::succeed(context, "curl", &[&arguments, options].concat()).await
+    let missing = || StepError::Program { program: "curl".to_owned(), source: io::ErrorKind::NotFound.into() };
+    let program = context.machine.find("curl").ok_or_else(missing)?;
+    let file = folder.path().join("file");
+    let mut curl = subprocess::command(&program, &["--fail", "--silent", "--show-error", "--location", "--retry", "3"]);
+    curl.arg("--config").arg(&settings).arg("--output").arg(&file).args(options);
+    match subprocess::fill(context, curl, folder.path()).await? {
+        0 => Ok(files::read(&file)?.unwrap_or_default()),
+        code => Err(StepError::Exit { program: "curl".to_owned(), code }),
+    }
 }

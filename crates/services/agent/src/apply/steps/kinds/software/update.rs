@@ -52,30 +52,37 @@ impl Installation<'_> {
             return Ok(Applied { memo: context.memo.clone(), ..Applied::default() });
         }
 
-        let file = source::fetch(&self.source, context).await?;
+        let download = source::fetch(&self.source, context).await?;
         let is_repair = installed.begin(context.step)?;
         let ignored = if is_repair { ignored } else { self.overridden.to_vec() };
         installed.manifest.folder_mode.take_if(|_| !installed.folder.exists());
         make_folders(machine, &installed.folder.join("x"), Ids::own())?;
         let staging = installed.staging_path();
         let mut update = Update { installed, source: staging.join("files"), ignored, is_repair };
-        let result = update.run(self, &file, context).await;
+        let result = update.run(self, download.path(), &staging, context).await;
         files::remove_tree(&staging)?;
         result?;
-        source::forget_downloads(&file).map_err(StepError::write(&file))?;
+        download.keep()?;
         update.installed.complete(context.step).await?;
         Ok(Applied::changed(true))
     }
 }
 
 impl Update<'_> {
-    async fn run(&mut self, step: Installation<'_>, file: &Path, context: &mut Context<'_>) -> Result<(), StepError> {
+    async fn run(
+        &mut self,
+        step: Installation<'_>,
+        file: &Path,
+        staging: &Path,
+        context: &mut Context<'_>,
+    ) -> Result<(), StepError> {
         files::remove_tree(&self.source)?;
         muster_stdx::create_private_dir(&self.source).map_err(StepError::write(&self.source))?;
         set_folder_mode(&self.source, FOLDER_MODE)?;
         let Installation { mut unpacker, form, ids, .. } = step;
         unpacker.arg(file).arg(&self.source);
-        if subprocess::run(context, unpacker).await? != 0 {
+        subprocess::require_room(staging, file.metadata().map_err(StepError::read(file))?.len())?;
+        if subprocess::fill(context, unpacker, staging).await? != 0 {
             return Err(StepError::Unpacking);
         }
         let source = self.source.clone();
@@ -99,6 +106,7 @@ impl Update<'_> {
             }
             yield_now().await;
         }
+        self.require_room_for_copies(&due)?;
         self.installed.manifest.pending = new;
         self.installed.write(Stage::Changing)?;
 
@@ -114,6 +122,17 @@ impl Update<'_> {
             labels::restore(names.iter().map(|name| self.installed.path(name)).collect(), context).await?;
         }
         Ok(())
+    }
+
+    /// Files that were unpacked on another disk are copied to their place.
+    fn require_room_for_copies(&self, names: &[Name]) -> Result<(), StepError> {
+        let folder = &self.installed.folder;
+        let device = |path: &Path| path.metadata().map(|found| found.dev()).map_err(StepError::read(path));
+        if device(folder)? == device(&self.source)? {
+            return Ok(());
+        }
+        let files = names.iter().filter_map(|name| self.source.join(name.path()).symlink_metadata().ok());
+        subprocess::require_room(folder, files.map(|found| found.len().max(found.blocks() * 512)).sum())
     }
 
     /// A file that replaces one of the host keeps its owner and stays private, unless the step says otherwise.

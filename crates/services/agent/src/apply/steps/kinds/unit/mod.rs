@@ -252,5 +252,5 @@ async fn start_all(names: &[String], action: Action, context: &mut Context<'_>) 
 }
 
 async fn systemctl(context: &mut Context<'_>, arguments: &[&str]) -> Result<(), StepError> {
-    subprocess::succeed(context, "systemctl", &[&["--quiet"], arguments].concat()).await
+    systemd::order(context, &[&["--quiet"], arguments].concat()).await
 }

@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use async_trait::async_trait;
 use muster_api::Difference;
@@ -202,15 +201,14 @@ fn check_account(machine: &Machine, user: &User) -> Result<(), StepError> {
 /// Fails if sudo would not accept the rules. Blocks until it has answered.
 fn check_sudo(machine: &Machine, user: &User) -> Result<(), StepError> {
     let Some(visudo) = machine.find("visudo").filter(|_| !user.sudo.is_empty()) else { return Ok(()) };
-    let ask = || {
-        // sudo-rs before 0.2.11 cannot read its input. /run has space even if the disk is full.
-        let mut file = NamedTempFile::new_in(machine.inside("/run")).or_else(|_| NamedTempFile::new())?;
-        file.write_all(sudo_rules(user).as_bytes())?;
-        let mut command = subprocess::command(&visudo, &["--check", "--quiet", "--file"]);
-        command.arg(file.path()).stdout(Stdio::null()).stderr(Stdio::null()).status()
-    };
-    let status = ask().map_err(|source| StepError::Program { program: "visudo".to_owned(), source })?;
-    if status.success() { Ok(()) } else { Err(StepError::SudoRules { user: user.name.clone() }) }
+    // sudo-rs before 0.2.11 cannot read its input. /run has space even if the disk is full.
+    let file = NamedTempFile::new_in(machine.inside("/run")).or_else(|_| NamedTempFile::new());
+    let file = file.and_then(|mut file| file.write_all(sudo_rules(user).as_bytes()).map(|()| file));
+    let file = file.map_err(|source| StepError::Program { program: "visudo".to_owned(), source })?;
+
+    let mut command = subprocess::command(&visudo, &["--check", "--quiet", "--file"]);
+    command.arg(file.path());
+    if subprocess::ask(command)?.is_success() { Ok(()) } else { Err(StepError::SudoRules { user: user.name.clone() }) }
 }
 
 /// Adds a user with `useradd` if available. Passwords are never passed as arguments, and group memberships are added later.

@@ -1,7 +1,5 @@
 //! Checks packages with rpm, and installs them with dnf, or with yum on older systems.
 
-use std::process::Stdio;
-
 use muster_cloudinit::{Package, Packages};
 
 use super::{run_unlocked, spelled};
@@ -15,9 +13,8 @@ const LOCKS: [&str; 2] = ["/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.
 pub(super) fn missing<'a>(machine: &Machine, packages: &'a Packages) -> Result<Vec<&'a Package>, StepError> {
     let program = machine.find("rpm").unwrap_or_default();
     let finds = |arguments: &[&str]| {
-        let mut query = subprocess::command(&program, &["--query", "--quiet"]);
-        let status = query.args(arguments).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        status.map(|status| status.success()).map_err(StepError::read(&program))
+        let query = subprocess::command(&program, &[&["--query", "--quiet"], arguments].concat());
+        subprocess::ask(query).map(|finished| finished.is_success())
     };
     let mut missing = Vec::new();
     for package in &packages.packages {

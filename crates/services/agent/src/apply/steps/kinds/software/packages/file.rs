@@ -47,7 +47,7 @@ impl Applies for PackageFile {
             return Ok(Applied::default());
         }
         let download = source::fetch(&self.source, context).await?;
-        let record = Record::of(machine, self, &download)?;
+        let record = Record::of(machine, self, download.path())?;
         record.refuse_unplanned_downgrade(context)?;
         Ledger::on(machine).put_record(&key(&self.name), &record)?;
         if !holds(machine, self)? {
@@ -56,12 +56,12 @@ impl Applies for PackageFile {
             let file = folder.join(if uses_rpm(machine) { "download.rpm" } else { "download.deb" });
             files::remove_tree(&folder)?;
             fs_err::create_dir(&folder)
-                .and_then(|()| fs_err::hard_link(&download, &file))
+                .and_then(|()| fs_err::hard_link(download.path(), &file))
                 .map_err(StepError::write(&file))?;
             let installed = install(self, file.to_string_lossy().into_owned(), context).await;
             files::remove_tree(&folder).and(installed)?;
         }
-        source::forget_downloads(&download).map_err(StepError::write(&download))?;
+        download.keep()?;
         Ok(Applied::changed(true))
     }
 
@@ -99,10 +99,10 @@ impl Record {
 
     fn downgrade(&self, machine: &Machine) -> Option<Notice> {
         let installed = installed_version(machine, &self.package).ok()??;
-        let mut comparison =
+        let comparison =
             subprocess::command(&machine.find("dpkg")?, &["--compare-versions", &installed, "gt", &self.version]);
         let effect = format!("it is downgraded from {installed} to {}", self.version);
-        comparison.status().ok()?.success().then(|| Notice {
+        subprocess::ask(comparison).ok()?.is_success().then(|| Notice {
             item: Item::Package(self.package.clone()).to_string(),
             effect,
             interrupts_work: true,

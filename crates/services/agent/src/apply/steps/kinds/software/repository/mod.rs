@@ -126,11 +126,7 @@ async fn write_source(repository: &Repository, context: &mut Context<'_>) -> Res
 
     let key = match &repository.key {
         SigningKey::Text(text) => key_file(text).into_bytes(),
-        SigningKey::Url(url) => {
-            let file = context.scratch.join("key");
-            download(context, url, &file, &["--proto-redir", "=https"]).await?;
-            files::read(&file)?.unwrap_or_default()
-        }
+        SigningKey::Url(url) => download(context, url, &["--proto-redir", "=https"]).await?,
     };
     let before = [(&list_path, files::read(&list_path)?), (&key_path, files::read(&key_path)?)];
     files::put(machine, &key_path, &key, Access { mode: Some(0o644), ..Access::public() })?;

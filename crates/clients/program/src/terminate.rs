@@ -1,4 +1,4 @@
-//! Ends a command of a node's configuration together with all processes that it has started.
+//! Ends a program together with all processes that it has started.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,9 +12,9 @@ use tokio::time::Instant;
 /// Time that programs have to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(3);
 /// Time that the kernel has to end them after SIGKILL; a process that remains is stuck in the kernel.
-const KILL_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const KILL_WAIT: Duration = Duration::from_secs(1);
 const POLL_FIRST: Duration = Duration::from_millis(5);
-const POLL_LONGEST: Duration = Duration::from_millis(100);
+const POLL_LONGEST: Duration = Duration::from_millis(250);
 
 /// A process; the start time distinguishes it from a later one with the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,11 +32,11 @@ struct Entry {
 
 /// Background processes in a shell's session from before its current command; they continue when that command is ended.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Background(BTreeSet<Id>);
+pub struct Background(BTreeSet<Id>);
 
 impl Background {
     /// Must be called while the shell itself is waiting.
-    pub(super) fn of(shell: u32) -> Self {
+    pub fn of(shell: u32) -> Self {
         let others = |entry: &Entry| entry.session == shell && entry.id.number != shell;
         Self(table().into_iter().filter(others).map(|entry| entry.id).collect())
     }
@@ -44,27 +44,23 @@ impl Background {
 
 /// Sends SIGTERM to the leader of a session and all processes that it started, and after a while SIGKILL. Processes in
 /// `background` and their children are not affected.
-pub(super) async fn end(leader: u32, background: &Background) {
-    let begun = Instant::now();
-    let mut found = Found { leader, signalled: BTreeSet::new(), spared: background.0.clone() };
-    let mut backoff = Backoff::new(POLL_FIRST, POLL_LONGEST);
-    loop {
-        let alive = found.alive(&table());
-        let waited = begun.elapsed();
-        if alive.is_empty() || waited > GRACE + KILL_WAIT {
-            return;
-        }
-        for id in alive {
-            if waited > GRACE {
-                signal(id, libc::SIGKILL);
-            } else if found.signalled.insert(id) {
-                signal(id, libc::SIGTERM);
-                // A stopped process would not handle the signal.
-                signal(id, libc::SIGCONT);
-            }
-        }
-        // There is no event when a process ends that is not a child process.
-        backoff.wait().await;
+pub async fn end(leader: u32, background: &Background) {
+    let mut found = Found::new(leader, background);
+    // A stopped process would not handle SIGTERM without SIGCONT.
+    if !found.signal_until_gone(&[libc::SIGTERM, libc::SIGCONT], GRACE).await {
+        found.signal_until_gone(&[libc::SIGKILL], KILL_WAIT).await;
+    }
+}
+
+/// Kills a process and all that it has started, and waits at most this long for their end.
+pub(crate) async fn kill(leader: u32, limit: Duration) {
+    Found::new(leader, &Background::default()).signal_until_gone(&[libc::SIGKILL], limit).await;
+}
+
+/// The same for a caller that cannot wait.
+pub(crate) fn kill_now(leader: u32) {
+    for id in Found::new(leader, &Background::default()).alive(&table()) {
+        signal(id, libc::SIGKILL);
     }
 }
 
@@ -75,6 +71,34 @@ struct Found {
 }
 
 impl Found {
+    fn new(leader: u32, background: &Background) -> Self {
+        Self { leader, signalled: BTreeSet::new(), spared: background.0.clone() }
+    }
+
+    /// Each process gets the signals once. Returns whether all have ended within the limit.
+    async fn signal_until_gone(&mut self, signals: &[i32], limit: Duration) -> bool {
+        let begun = Instant::now();
+        let mut reached = BTreeSet::new();
+        let mut backoff = Backoff::new(POLL_FIRST, POLL_LONGEST);
+        loop {
+            let alive = self.alive(&table());
+            if alive.is_empty() {
+                return true;
+            }
+            for id in alive.into_iter().filter(|id| reached.insert(*id)) {
+                self.signalled.insert(id);
+                for number in signals {
+                    signal(id, *number);
+                }
+            }
+            if begun.elapsed() > limit {
+                return false;
+            }
+            // There is no event when a process ends that is not a child process.
+            backoff.wait().await;
+        }
+    }
+
     /// The leader comes first: a shell that outlives its command would start the next one.
     fn alive(&mut self, table: &[Entry]) -> Vec<Id> {
         let mut ours: BTreeSet<Id> = BTreeSet::new();
@@ -85,9 +109,10 @@ impl Found {
                 if self.spared.contains(&entry.id) || ours.contains(&entry.id) {
                     continue;
                 }
+                let is_in_session = entry.id.number == self.leader || entry.session == self.leader;
                 if entry.id.number != self.leader && is_child_of(&self.spared) {
                     self.spared.insert(entry.id);
-                } else if entry.session == self.leader || self.signalled.contains(&entry.id) || is_child_of(&ours) {
+                } else if is_in_session || self.signalled.contains(&entry.id) || is_child_of(&ours) {
                     ours.insert(entry.id);
                 }
             }

@@ -11,21 +11,21 @@ use tokio::io::unix::{AsyncFd, AsyncFdReadyGuard};
 
 const DISCARD_BYTES: usize = 4 * 1024;
 
-/// The agent's end of a pipe or a terminal. Reading and writing at the same time is allowed.
+/// Our end of a pipe or a terminal. Reading and writing at the same time is allowed.
 #[derive(Debug)]
-pub(crate) struct Descriptor(AsyncFd<OwnedFd>);
+pub struct Descriptor(AsyncFd<OwnedFd>);
 
 impl Descriptor {
     /// `O_NONBLOCK` belongs to the open file, not to the descriptor. The other end of a pipe or terminal is a different
     /// open file and keeps blocking, as programs expect.
-    pub(crate) fn new(descriptor: OwnedFd) -> io::Result<Self> {
+    pub fn new(descriptor: OwnedFd) -> io::Result<Self> {
         let flags = OFlag::from_bits_retain(fcntl(&descriptor, FcntlArg::F_GETFL)?);
         fcntl(&descriptor, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         Ok(Self(watch(descriptor, Interest::READABLE | Interest::WRITABLE)?))
     }
 
     /// Waits until a read may succeed. Can be dropped and called again without loss.
-    pub(crate) async fn readable(&self) -> io::Result<AsyncFdReadyGuard<'_, OwnedFd>> {
+    pub async fn readable(&self) -> io::Result<AsyncFdReadyGuard<'_, OwnedFd>> {
         // Waiting for readiness uses none of tokio's task budget, so a command that prints without pause would block other
         // tasks.
         tokio::task::consume_budget().await;
@@ -33,7 +33,7 @@ impl Descriptor {
     }
 
     /// Reads what is available now: `None` if there is nothing, 0 at the end.
-    pub(crate) fn read_now(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
+    pub fn read_now(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
         loop {
             match nix::unistd::read(self.0.get_ref(), buffer) {
                 Ok(count) => return Ok(Some(count)),
@@ -47,7 +47,7 @@ impl Descriptor {
     }
 
     /// Whether any process can still write to this pipe.
-    pub(super) fn has_writer(&self) -> bool {
+    pub fn has_writer(&self) -> bool {
         let mut asked = [PollFd::new(self.as_fd(), PollFlags::POLLIN)];
         // If `poll` fails, reading will show whether there is a writer.
         poll(&mut asked, PollTimeout::ZERO).is_err()
@@ -55,7 +55,7 @@ impl Descriptor {
     }
 
     /// Reads to the end and discards everything.
-    pub(super) async fn discard(&self) {
+    pub async fn discard(&self) {
         while let Ok(mut ready) = self.readable().await {
             match self.discard_now() {
                 Ok(None) => ready.clear_ready(),
@@ -70,7 +70,7 @@ impl Descriptor {
         self.read_now(&mut [0; DISCARD_BYTES])
     }
 
-    pub(crate) async fn write_all(&self, mut data: &[u8]) -> io::Result<()> {
+    pub async fn write_all(&self, mut data: &[u8]) -> io::Result<()> {
         while !data.is_empty() {
             let written = self.write_some(data).await?;
             data = &data[written..];
@@ -79,7 +79,7 @@ impl Descriptor {
     }
 
     /// Waits for free space, then writes as much as fits. Can be dropped and called again without loss.
-    pub(super) async fn write_some(&self, data: &[u8]) -> io::Result<usize> {
+    pub async fn write_some(&self, data: &[u8]) -> io::Result<usize> {
         loop {
             let mut ready = self.0.writable().await?;
             match nix::unistd::write(self.0.get_ref(), data) {
@@ -100,6 +100,6 @@ impl AsFd for Descriptor {
 
 /// Registers a descriptor with the runtime.
 #[expect(deprecated, reason = "the unsafe replacement requires that the descriptor stays open, and an OwnedFd does")]
-pub(super) fn watch(descriptor: OwnedFd, interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
+pub(crate) fn watch(descriptor: OwnedFd, interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::with_interest(descriptor, interest)
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use muster_stdx::Backoff;
 use muster_sys::launch::Launched;
-use muster_sys::session::{End, Session, SessionError, live_groups, peek, signal_group};
+use muster_sys::session::{End, Session, SessionError, live_groups, peek, pidfd_open, signal_group};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::time::timeout;
 
-use super::descriptor::watch;
+use crate::descriptor::watch;
 
 const POLL_FIRST: Duration = Duration::from_millis(5);
 const POLL_LONGEST: Duration = Duration::from_millis(250);
@@ -23,7 +23,7 @@ const KILL_WAIT: Duration = Duration::from_secs(1);
 
 /// Which process groups of a session are ended together with the command.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Reach {
+pub enum Reach {
     /// All groups: a command without a terminal may create groups of its own, as `timeout` does.
     Session,
     /// The leader's group and the foreground group of the terminal. Background jobs of a shell on the terminal are left to
@@ -35,18 +35,31 @@ pub(crate) enum Reach {
 /// reused and signals always reach the right process. Dropping this value kills a leader that is still running, with its
 /// group.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     pidfd: AsyncFd<OwnedFd>,
     group: Pid,
 }
 
 impl Process {
-    pub(crate) fn start(session: Session, command: Command) -> Result<Self, SessionError> {
+    pub fn start(session: Session, command: Command) -> Result<Self, SessionError> {
         let started = session.spawn(command)?;
         Self::of(Launched { pid: Pid::from_raw(started.child.id().cast_signed()), pidfd: started.pidfd })
     }
 
-    pub(super) fn of(Launched { pid: group, pidfd }: Launched) -> Result<Self, SessionError> {
+    /// It leads no group, so only `terminate` can end it.
+    pub(crate) fn start_in_callers_group(mut command: Command) -> Result<Self, SessionError> {
+        let mut child = command.spawn().map_err(SessionError::Program)?;
+        let pid = Pid::from_raw(child.id().cast_signed());
+        match pidfd_open(child.id()).and_then(|pidfd| watch(pidfd, Interest::READABLE)) {
+            Ok(pidfd) => Ok(Self { pidfd, group: pid }),
+            Err(error) => {
+                child.kill().and_then(|()| child.wait()).ok();
+                Err(SessionError::Watch(error))
+            }
+        }
+    }
+
+    pub fn of(Launched { pid: group, pidfd }: Launched) -> Result<Self, SessionError> {
         match watch(pidfd, Interest::READABLE) {
             Ok(pidfd) => Ok(Self { pidfd, group }),
             Err(error) => {
@@ -59,7 +72,7 @@ impl Process {
     }
 
     /// Waits until the leader has ended; returns at once if it has already ended.
-    pub(crate) async fn ended(&self) -> io::Result<End> {
+    pub async fn ended(&self) -> io::Result<End> {
         loop {
             let mut ready = self.pidfd.readable().await?;
             if let Some(end) = self.peek()? {
@@ -70,17 +83,17 @@ impl Process {
     }
 
     /// The process id of the leader.
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.group.as_raw().cast_unsigned()
     }
 
     /// Sends a signal to the group. Does nothing if the group no longer exists.
-    pub(crate) fn signal(&self, signal: i32) {
+    pub fn signal(&self, signal: i32) {
         signal_or_log(self.group, signal);
     }
 
     /// Sends SIGHUP to these groups.
-    pub(crate) fn hang_up(&self, reach: Reach) {
+    pub fn hang_up(&self, reach: Reach) {
         for group in self.live(reach) {
             signal_or_log(group, libc::SIGHUP);
             // A stopped process would not handle the signal.
@@ -89,7 +102,7 @@ impl Process {
     }
 
     /// Waits until these groups are empty; after the grace period, sends SIGKILL to the remaining processes.
-    pub(crate) async fn end(&self, reach: Reach, grace: Duration) {
+    pub async fn end(&self, reach: Reach, grace: Duration) {
         // There is no event for an empty group, so this polls until the grace period ends.
         let mut backoff = Backoff::new(POLL_FIRST, POLL_LONGEST).within(grace);
         while let left = self.live(reach)
@@ -149,7 +162,7 @@ fn signal_or_log(group: Pid, signal: i32) {
 }
 
 /// The exit code in the convention of shells.
-pub(crate) fn exit_code(end: End) -> i32 {
+pub fn exit_code(end: End) -> i32 {
     match end {
         End::Code(code) => code,
         End::Signal(signal) => 128 + signal,

@@ -1,0 +1,116 @@
+//! Checks that services start programs only through `muster-program`, and call `systemctl` only through its wrapper.
+
+use super::File;
+
+/// A way to do a job without the one mechanism for it.
+struct Rule {
+    patterns: &'static [&'static str],
+    /// The patterns count only in files with one of these texts, since other types have methods of the same names.
+    signs: &'static [&'static str],
+    advice: &'static str,
+    /// Files below `crates/services`, each with its reason.
+    exceptions: &'static [(&'static str, &'static str)],
+}
+
+const RULES: [Rule; 2] = [
+    Rule {
+        patterns: &[".spawn()", ".output()", ".status()", ".spawn(command)", "tokio::process"],
+        signs: &["process::", "command("],
+        advice: "use `muster_program::Program`, which has a time limit and owns the program's processes",
+        exceptions: &[
+            ("agent/src/relay/desktop.rs", "x11vnc lasts as long as the user's connection, which is its input"),
+            ("agent/src/services/process.rs", "the watchdog owns the processes of a service, and waits with its lease"),
+            ("agent/src/vpn/mod.rs", "the tunnel outlives the agent"),
+            ("backup-runner/src/restic.rs", "the output of restic is a stream without a limit"),
+            ("backup-runner/src/test_restore.rs", "it reads the beginning of such a stream"),
+            ("engine/src/compile/load/local_commands.rs", "the user's command needs the user's terminal"),
+            ("agent/src/apply/revocation/people.rs", NOT_CONVERTED),
+            ("agent/src/apply/steps/grants.rs", NOT_CONVERTED),
+            ("agent/src/apply/steps/kinds/system/power_state.rs", NOT_CONVERTED),
+            ("agent/src/apply/steps/services.rs", NOT_CONVERTED),
+        ],
+    },
+    Rule {
+        patterns: &["\"systemctl\"", "/systemctl\""],
+        signs: &["systemctl"],
+        advice: "use `muster_program::Systemctl`",
+        exceptions: &[
+            ("agent/src/apply/services.rs", NOT_CONVERTED),
+            ("agent/src/apply/steps/kinds/system/power_state.rs", NOT_CONVERTED),
+            ("agent/src/apply/steps/services.rs", NOT_CONVERTED),
+        ],
+    },
+];
+const NOT_CONVERTED: &str = "it is older than this rule";
+
+pub(super) fn complaints(files: &[File]) -> Vec<String> {
+    files.iter().flat_map(|file| RULES.iter().flat_map(|rule| rule.complaints_of(file))).collect()
+}
+
+impl Rule {
+    fn complaints_of(&self, file: &File) -> Vec<String> {
+        let Ok(inner) = file.path.strip_prefix("crates/services") else { return Vec::new() };
+        if inner.iter().any(|part| part == "tests" || part == "tests.rs") {
+            return Vec::new();
+        }
+        let path = file.path.display();
+        let breaches = self.breaches(&file.text);
+        match self.exceptions.iter().find(|(name, _)| inner.as_os_str() == *name) {
+            Some((_, reason)) if breaches.is_empty() => {
+                vec![format!("{path}: its exception in tidy/programs.rs is no longer needed: {reason}")]
+            }
+            Some(_) => Vec::new(),
+            None => breaches.into_iter().map(|number| format!("{path}:{number}: {}", self.advice)).collect(),
+        }
+    }
+
+    /// The numbers of the lines.
+    fn breaches(&self, text: &str) -> Vec<usize> {
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        if !self.signs.iter().any(|sign| product.contains(sign)) {
+            return Vec::new();
+        }
+        let is_breach = |line: &str| {
+            // Only `tokio::process` has async methods of these names for programs.
+            let code = line.replace("().await", "");
+            !code.trim_start().starts_with("//") && self.patterns.iter().any(|pattern| code.contains(pattern))
+        };
+        product.lines().zip(1..).filter(|(line, _)| is_breach(line)).map(|(_, number)| number).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn count(path: &str, text: &str) -> usize {
+        complaints(&[File { path: path.into(), text: text.to_owned() }]).len()
+    }
+
+    #[test]
+    fn a_second_way_is_reported_only_in_the_product_of_services() {
+        for text in [
+            "use std::process::Command;\nCommand::new(\"ls\").output()",
+            "subprocess::command(program, &[])\n    .status()",
+            "use tokio::process::Command;",
+            "machine.find(\"systemctl\")",
+        ] {
+            assert_eq!(count("crates/services/agent/src/a.rs", text), 1, "{text}");
+            assert_eq!(count("crates/services/agent/src/tests/a.rs", text), 0, "{text}");
+            assert_eq!(count("crates/clients/program/src/a.rs", text), 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn other_methods_of_these_names_pass() {
+        for text in ["response.status()", "use std::process::Command;\nlink.status().await"] {
+            assert_eq!(count("crates/services/agent/src/a.rs", text), 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_exception_holds_only_while_it_is_needed() {
+        assert_eq!(count("crates/services/agent/src/vpn/mod.rs", "use tokio::process::Command;"), 0);
+        assert_eq!(count("crates/services/agent/src/vpn/mod.rs", "fn start() {}"), 1);
+    }
+}
