@@ -1,5 +1,8 @@
 //! Runs the commands of documentation pages. `docs/development/testing.md` describes the kinds of blocks.
 
+pub mod scenario;
+mod transcript;
+
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,46 +18,66 @@ const SHOWN: [&str; 8] = ["console", "ini", "json", "python", "rust", "sql", "te
 const CONTROLLER: &str = "127.0.0.1:7377";
 const OCCOPUS: &str = "127.0.0.1:5000";
 
-/// A fenced code block, or a comment that starts with `sh` or `expect`.
+/// A fenced code block, or a comment that starts with `sh`, `expect` or `needs`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Block<'a> {
     /// The words after the opening fence, or after the start of the comment.
     pub info: Vec<&'a str>,
     pub text: String,
     pub is_hidden: bool,
+    /// The number of the line that opens it.
+    pub line: usize,
+    /// The last heading of the second level before it; empty if there is none.
+    pub section: &'a str,
 }
 
 pub fn blocks(page: &str) -> Vec<Block<'_>> {
     let mut blocks = Vec::new();
-    let mut lines = page.lines();
-    while let Some(line) = lines.next() {
-        let (info, end) = if let Some(info) = line.strip_prefix("```") {
-            (info, "```")
-        } else if let Some(words) = line.strip_prefix("<!-- expect:").and_then(|rest| rest.strip_suffix("-->")) {
-            blocks.push(Block { info: vec!["expect"], text: format!("{}\n", words.trim()), is_hidden: true });
+    let mut section = "";
+    let mut lines = page.lines().zip(1..);
+    while let Some((opening, line)) = lines.next() {
+        section = opening.strip_prefix("## ").unwrap_or(section);
+        if let Some((kind, words)) = single_line_comment(opening) {
+            blocks.push(Block { info: vec![kind], text: format!("{words}\n"), is_hidden: true, line, section });
             continue;
-        } else if ["<!-- sh", "<!-- sh until", "<!-- expect", "<!-- expect unordered"].contains(&line) {
-            (&line["<!--".len()..], "-->")
+        }
+
+        let (info, end) = if let Some(info) = opening.strip_prefix("```") {
+            (info, "```")
+        } else if ["<!-- sh", "<!-- sh until", "<!-- expect", "<!-- expect unordered"].contains(&opening) {
+            (&opening["<!--".len()..], "-->")
         } else {
             continue;
         };
         let mut text = String::new();
         loop {
             match lines.next() {
-                Some(line) if line == end => break,
-                Some(line) => text.extend([line, "\n"]),
-                None => panic!("the block `{info}` of the page is not closed"),
+                Some((inner, _)) if inner == end => break,
+                Some((inner, _)) => text.extend([inner, "\n"]),
+                None => panic!("the block `{info}` in line {line} of the page is not closed"),
             }
         }
-        blocks.push(Block { info: info.split_whitespace().collect(), text, is_hidden: end == "-->" });
+        blocks.push(Block { info: info.split_whitespace().collect(), text, is_hidden: end == "-->", line, section });
     }
     blocks
+}
+
+/// The kind and the words of a comment such as `<!-- expect: WORDS -->`.
+fn single_line_comment(line: &str) -> Option<(&str, &str)> {
+    let (kind, words) = line.strip_prefix("<!-- ")?.strip_suffix("-->")?.split_once(':')?;
+    ["expect", "needs"].contains(&kind).then_some((kind, words.trim()))
 }
 
 /// The first expected line that a command has not printed. The words of a line must be in order. The lines need not,
 /// since the order between stdout and stderr is unknown.
 pub fn missing<'a>(expected: &'a str, printed: &Output) -> Option<&'a str> {
     Expected { lines: expected, is_ordered: false }.missing_in(&format!("{}\n{}", printed.stdout, printed.stderr))
+}
+
+/// Panics if one of the lines is `missing`.
+#[track_caller]
+pub fn assert_lines(printed: &Output, expected: &str) {
+    assert_eq!(missing(expected, printed), None, "{printed}");
 }
 
 /// Lines that a command has to print.
@@ -106,21 +129,30 @@ fn expectation<'a>(command: &Block<'_>, following: &'a [Block<'_>]) -> Expected<
 /// Writes the files of a page, runs its commands, and compares their output with the page. Returns the programs that the reader
 /// would leave running in other terminals.
 pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
-    let (blocks, mut terminals) = (blocks(page), Vec::new());
+    let blocks = blocks(page);
     assert!(blocks.iter().any(|block| block.info == ["sh"]), "the page has no commands");
+    run_blocks(sandbox, "the page", &blocks)
+}
+
+/// As `run`. A failure names `file`, and the line in it.
+fn run_blocks(sandbox: &Sandbox, file: &str, blocks: &[Block<'_>]) -> Vec<Running> {
+    let mut terminals = Vec::new();
     let mut addresses: Vec<(&str, String)> = Vec::new();
+    let mut functions = String::new();
     for (at, block) in blocks.iter().enumerate() {
+        let place = format!("{file}:{}", block.line);
         let commands = addresses.iter().fold(block.text.clone(), |text, (shown, real)| text.replace(shown, real));
         let expected = || expectation(block, &blocks[at + 1..]);
         // Standard error keeps its place between the other lines.
-        let attempt = || shell(sandbox, &format!("exec 2>&1\n{commands}")).wait_within(BLOCK_TIMEOUT);
+        let attempt = || shell(sandbox, &format!("exec 2>&1\n{functions}{commands}")).wait_within(BLOCK_TIMEOUT);
         let printed = match block.info.as_slice() {
             ["sh"] => {
-                let printed = attempt().success();
-                assert_eq!(expected().missing_in(&printed.stdout), None, "{printed}");
+                let printed = attempt();
+                assert!(printed.code == 0, "{place}: {printed}");
+                assert_eq!(expected().missing_in(&printed.stdout), None, "{place}: {printed}");
                 printed.stdout
             }
-            ["sh", "until"] => wait_for(&format!("{}after\n{commands}", expected().lines), PATIENCE, || {
+            ["sh", "until"] => wait_for(&format!("{}after {place}\n{commands}", expected().lines), PATIENCE, || {
                 let printed = attempt();
                 let is_right = printed.code == 0 || !expected().lines.is_empty();
                 (is_right && expected().missing_in(&printed.stdout).is_none()).then_some(printed.stdout)
@@ -132,7 +164,16 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
                 terminals.push(running);
                 printed
             }
-            ["sh", "example"] | ["expect"] | ["expect", "unordered"] => continue,
+            ["sh", "functions"] => {
+                functions.push_str(&commands);
+                continue;
+            }
+            ["transcript"] => {
+                let lines = commands.lines().zip(block.line + 1..);
+                transcript::run(file, lines, |command| shell(sandbox, &format!("{functions}{command}")).wait());
+                continue;
+            }
+            ["sh", "example"] | ["needs" | "expect"] | ["expect", "unordered"] => continue,
             [language] if SHOWN.contains(language) => continue,
             ["yaml", file] if let Some(file) = file.strip_prefix("append=") => {
                 let text = fs_err::read_to_string(sandbox.work().join(file)).expect("an earlier block has written it");
@@ -143,7 +184,7 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
                 sandbox.write(file.trim_start_matches("file="), &block.text);
                 continue;
             }
-            other => panic!("the page has a block of an unknown kind: {other:?}"),
+            other => panic!("{place}: a block of an unknown kind: {other:?}"),
         };
         say(&format!("```sh\n{}```\n```text\n{printed}```", block.text));
     }

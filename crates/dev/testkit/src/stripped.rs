@@ -22,6 +22,22 @@ pub fn program_of_soak() -> Option<&'static str> {
     PROGRAM.as_deref()
 }
 
+/// What `program!()` gives, for code outside the tests, where cargo names no program.
+pub(crate) fn built_program() -> PathBuf {
+    program_of_soak().map_or_else(|| profile_folder().join("muster"), PathBuf::from)
+}
+
+/// The program as it is sent to hosts: a debug build has most of its bytes for debuggers.
+pub fn program_for_hosts() -> PathBuf {
+    stripped(built_program(), profile_folder().with_file_name("tmp"))
+}
+
+/// Cargo puts programs into this folder, and tests into its folder `deps`.
+fn profile_folder() -> PathBuf {
+    let test = std::env::current_exe().expect("a process knows its program");
+    test.ancestors().nth(2).expect("a test is in the folder of its profile").to_owned()
+}
+
 /// Returns a smaller copy of `built`, which is kept below `temporary`.
 pub fn stripped(built: impl AsRef<Path>, temporary: impl AsRef<Path>) -> PathBuf {
     let folder = temporary.as_ref().join(if program_of_soak().is_some() { "packed-release" } else { "packed" });

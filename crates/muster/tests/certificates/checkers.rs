@@ -63,7 +63,7 @@ fn nss_and_java_read_the_files() {
 #[ignore = "soak ca"]
 fn chromium_trusts_a_server_once_it_has_the_ca() {
     let (lab, port) = (issued(), free_port());
-    let server = lab.start(&format!(
+    let server = lab.start_script(&format!(
         "exec openssl s_server -www -accept 127.0.0.1:{port} -cert p256/www/cert.pem -key p256/www/key.pem"
     ));
     wait_for("the server", PATIENCE, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());

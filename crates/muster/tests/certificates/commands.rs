@@ -7,7 +7,7 @@ use crate::Lab;
 #[test]
 fn the_commands_of_the_guide_work() {
     muster_testkit::require_nodes();
-    guide::run(&Lab::new().0, include_str!("../../../../docs/guides/certificates.md"));
+    guide::run(&Lab::new().sandbox, include_str!("../../../../docs/guides/certificates.md"));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn commands_at_the_same_time_lose_nothing() {
         for n in 1 2 3 4 5 6; do fails 2 revoked strictly -CApath trust $n/cert.pem; done
         test "$(openssl pkey -in same/key.pem -pubout)" = "$(openssl x509 -in same/cert.pem -noout -pubkey)""#,
     );
-    assert_eq!(lab.0.muster(&["ca", "ls", "--json"]).success().json()["authorities"][0]["revoked"], 6);
+    assert_eq!(lab.sandbox.muster(&["ca", "ls", "--json"]).success().json()["authorities"][0]["revoked"], 6);
 }
 
 #[test]
@@ -222,6 +222,6 @@ fn all_documents_follow_their_schemas() {
     ];
     for line in lines {
         let words: Vec<&str> = ["ca"].into_iter().chain(line.split(' ')).chain(["--json"]).collect();
-        assert_eq!(lab.0.muster(&words).success().json()["version"], 1);
+        assert_eq!(lab.sandbox.muster(&words).success().json()["version"], 1);
     }
 }

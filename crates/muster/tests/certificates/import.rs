@@ -21,7 +21,7 @@ commonName = supplied
 #[test]
 fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
     let lab = Lab::new();
-    lab.0.write("ca.cnf", SETTINGS);
+    lab.sandbox.write("ca.cnf", SETTINGS);
     lab.run(
         r#"mkdir -p demoCA/{private,newcerts}; touch demoCA/index.txt; echo 7F > demoCA/serial; echo 1000 > demoCA/crlnumber
         echo 'sécret word' > password
@@ -70,6 +70,6 @@ fn an_intermediate_ca_sends_its_chain() {
 #[test]
 fn verify_agrees_with_openssl_on_algorithms_and_chains() {
     let lab = Lab::new();
-    lab.0.write("ca.cnf", SETTINGS);
+    lab.sandbox.write("ca.cnf", SETTINGS);
     lab.run(&muster_testkit::guide::scripts(&["certificates/import"]));
 }

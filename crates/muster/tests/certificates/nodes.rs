@@ -32,7 +32,7 @@ fn run(lab: &Lab, script: &str) {
 fn cluster() -> Lab {
     require_nodes();
     let lab = Lab::new();
-    lab.0.write("cluster.yaml", CLUSTER);
+    lab.sandbox.write("cluster.yaml", CLUSTER);
     lab.run(
         "fails 1 'muster ca create lab' muster plan
         fails 1 'muster ca create lab' muster up
@@ -129,14 +129,14 @@ fn nodes_follow_a_rotation_and_agents_refuse_named_cas() {
 fn an_expired_certificate_is_reported_and_renewed_by_up_and_by_the_controller() {
     let lab = cluster();
     lab.run("sed -i 's/owner: shop/&, lifetime: 10s/' cluster.yaml; muster up");
-    let has_expired = || lab.0.muster(&["explain", "certificate/www@web-1"]).stdout.contains("it has expired");
+    let has_expired = || lab.sandbox.muster(&["explain", "certificate/www@web-1"]).stdout.contains("it has expired");
     wait_for("the end of the certificate", PATIENCE, || has_expired().then_some(()));
-    let read = || lab.0.muster(&["exec", "web-1", "--", "cat", "/etc/shop/tls/cert.pem"]).success().stdout;
+    let read = || lab.sandbox.muster(&["exec", "web-1", "--", "cat", "/etc/shop/tls/cert.pem"]).success().stdout;
     let expired = read();
     lab.run("says 'it has expired' muster up");
     let renewed = read();
     assert_ne!(renewed, expired);
-    let controller = lab.serve();
+    let controller = lab.serve(&[]);
     wait_for("a renewal", PATIENCE, || (read() != renewed).then_some(()));
     controller.kill();
 }
@@ -153,8 +153,9 @@ fn mistakes_in_the_file_are_shown_at_their_place() {
         ("{ ca: lab, path: /a, relaod: x }", "`reload`"),
         ("{ ca: lab, path: /a }, other: { ca: lab, path: /a/ }", "same `path`"),
     ] {
-        lab.0.write("cluster.yaml", &format!("cluster: a\ngroups:\n  web: {{ certificates: {{ www: {entry} }} }}\n"));
-        let refused = lab.0.muster(&["validate"]).exits(65);
+        lab.sandbox
+            .write("cluster.yaml", &format!("cluster: a\ngroups:\n  web: {{ certificates: {{ www: {entry} }} }}\n"));
+        let refused = lab.sandbox.muster(&["validate"]).exits(65);
         assert!(refused.stderr.contains(text) && refused.stderr.contains("cluster.yaml:3:"), "{refused}");
     }
 }

@@ -8,11 +8,11 @@ use crate::Lab;
 fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
     require_nodes();
     let lab = Lab::new();
-    lab.0.write("cluster.yaml", "cluster: shop\ngroups: { web: { count: 1..2, worker: true } }");
+    lab.sandbox.write("cluster.yaml", "cluster: shop\ngroups: { web: { count: 1..2, worker: true } }");
     lab.run("muster up");
-    let mut controller = lab.0.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
+    let mut controller = lab.sandbox.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
     let started = controller.wait_line(PATIENCE, |_| true).unwrap();
-    lab.0.write("address", started.split('"').find(|text| text.starts_with("127.0.0.1:")).unwrap());
+    lab.sandbox.write("address", started.split('"').find(|text| text.starts_with("127.0.0.1:")).unwrap());
     lab.run(
         r#"field() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1"; }
         muster task submit --wait -- sh -c 'echo >>/srv/starts; until [ -e /srv/go ]; do sleep 0.1; done' & task=$!

@@ -39,10 +39,10 @@ echo $requests"#;
 fn a_web_server_is_renewed_without_a_failed_request() {
     require_nodes();
     let lab = Lab::with_images();
-    lab.0.write("cluster.yaml", WEB);
+    lab.sandbox.write("cluster.yaml", WEB);
     lab.run("muster ca create lab; muster up; muster exec client-1 -- touch /tmp/seen");
-    let controller = lab.serve();
-    let requests = lab.0.start(&["exec", "client-1", "--", "sh", "-c", REQUESTS]);
+    let controller = lab.serve(&[]);
+    let requests = lab.sandbox.start(&["exec", "client-1", "--", "sh", "-c", REQUESTS]);
     figure(
         "requests-during-two-renewals",
         requests.wait_within(std::time::Duration::from_mins(5)).success().stdout.trim(),
@@ -67,7 +67,7 @@ groups:
 fn sshd_accepts_certificates_until_they_are_revoked() {
     require_nodes();
     let lab = Lab::with_images();
-    lab.0.write("cluster.yaml", LOGIN);
+    lab.sandbox.write("cluster.yaml", LOGIN);
     lab.run(
         r#"muster ca create lab; muster up
         on() { muster exec host-$1 -- sh -c "$2"; }
@@ -88,7 +88,7 @@ fn sshd_accepts_certificates_until_they_are_revoked() {
     );
     let log_in = |options: &str| {
         let line = format!("ssh -o BatchMode=yes -o UserKnownHostsFile=/root/known {options} host-2 hostname");
-        lab.0.muster(&["exec", "host-1", "--", "sh", "-c", &line])
+        lab.sandbox.muster(&["exec", "host-1", "--", "sh", "-c", &line])
     };
     let refused =
         wait_for("sshd", PATIENCE, || Some(log_in("-i /root/alice")).filter(|it| !it.stderr.contains("Connection")));
@@ -103,7 +103,7 @@ fn sshd_accepts_certificates_until_they_are_revoked() {
 fn plain_keys_work_after_the_removal_without_a_reload_and_with_edited_settings() {
     require_nodes();
     let lab = Lab::with_images();
-    lab.0.write("cluster.yaml", &LOGIN.replace(", reload: systemctl try-reload-or-restart ssh", ""));
+    lab.sandbox.write("cluster.yaml", &LOGIN.replace(", reload: systemctl try-reload-or-restart ssh", ""));
     lab.run(
         r#"muster ca create lab; muster up
         muster exec @host -- sh -ec 'mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -q -t ed25519 -N "" -f plain; cp plain.pub authorized_keys'
@@ -114,7 +114,9 @@ fn plain_keys_work_after_the_removal_without_a_reload_and_with_edited_settings()
     );
     for node in ["host-1", "host-2"] {
         let line = "ssh -o BatchMode=yes -o StrictHostKeyChecking=no -i /root/.ssh/plain localhost true";
-        wait_for(node, PATIENCE, || (lab.0.muster(&["exec", node, "--", "sh", "-c", line]).code == 0).then_some(()));
+        wait_for(node, PATIENCE, || {
+            (lab.sandbox.muster(&["exec", node, "--", "sh", "-c", line]).code == 0).then_some(())
+        });
     }
 }
 
@@ -130,7 +132,7 @@ groups:
 fn openvpn_carries_traffic_until_the_certificate_is_revoked() {
     require_nodes();
     let lab = Lab::with_images();
-    lab.0.write("cluster.yaml", OFFICE);
+    lab.sandbox.write("cluster.yaml", OFFICE);
     lab.run(
         r#"new() { openssl req -x509 -nodes -newkey rsa:2048 -days 900 -keyout $1.key -out $1.pem -subj /CN=$1 "${@:2}"; }
         new other; new vpn -CA other.pem -CAkey other.key; cat other.pem >> vpn.pem

@@ -54,7 +54,7 @@ fn webdav_may_omit_sizes_and_report_errors_with_207() {
 #[test]
 fn sftp_may_omit_all_attributes() {
     let lab = Lab::new();
-    let filter = lab.0.write("filter.py", include_str!("without_attributes.py"));
+    let filter = lab.sandbox.write("filter.py", include_str!("without_attributes.py"));
     lab.with_ssh(&format!("{} | python3 {}", openssh(""), filter.display())).script(
         "mkdir -p set/in; seq 20000 >set/in/file; muster copy set sftp://h/~/; ln -s .. ~/set/loop
         muster copy sftp://h/~/set back; diff -r set back",
@@ -84,7 +84,7 @@ fn names_that_the_target_takes_for_one_are_refused() {
 #[test]
 fn a_file_is_not_deleted_under_another_unicode_form_of_its_name() {
     let lab = Lab::new();
-    let filter = lab.0.write("filter.py", include_str!("decomposing.py"));
+    let filter = lab.sandbox.write("filter.py", include_str!("decomposing.py"));
     lab.with_ssh(&format!("python3 {} | {}", filter.display(), openssh(""))).script(
         "mkdir set; echo 1 >set/caf\u{e9}; muster copy set sftp://h/~/; same cafe\u{301} $(ls ~/set)
         exits 64 muster copy --delete set sftp://h/~/; says 'Unicode form'; same cafe\u{301} $(ls -A ~/set)",
@@ -196,7 +196,7 @@ fn data_avenue_stores_each_write_and_moves_nothing_onto_itself() {
     muster_testkit::require_networks();
     let network = muster_testkit::Network::new();
     let (_inside, lab, server) = (network.enter(), Lab::new(), StorageServer::s3());
-    let controller = lab.serve("--dataavenue");
+    let controller = lab.serve(&["--dataavenue"]);
     let script = r#"
         login="{UserID:'$AWS_ACCESS_KEY_ID',UserPass:'$AWS_SECRET_ACCESS_KEY'}"; key=$(cat $XDG_STATE_HOME/muster/dataavenue/admin.key)
         call() { curl -fsS --noproxy '*' -H "x-key: $key" -H "x-credentials: $login" -H "x-uri: $1" "http://127.0.0.1:8080/dataavenue/rest/${@:2}"; }
@@ -215,7 +215,7 @@ fn s3_of_rclone_sends_ranges_with_200_and_holds_no_empty_folders() {
     lab.write("set/large", 1, LARGE);
     lab.shell("mkdir -p served/lab set/hollow");
     let mut rclone = std::process::Command::new(muster_testkit::storage::program("rclone"));
-    rclone.args(["serve", "s3", "--addr", &address]).arg(lab.0.work().join("served"));
+    rclone.args(["serve", "s3", "--addr", &address]).arg(lab.sandbox.work().join("served"));
     let server = muster_testkit::Running::start(rclone);
     muster_testkit::wait_for("rclone", PATIENCE, || std::net::TcpStream::connect(&address).ok());
     lab.script(&format!(

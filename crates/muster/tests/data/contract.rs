@@ -60,7 +60,7 @@ fn s3_of_minio() {
 
 pub(crate) fn with_swift(server: &StorageServer) -> Lab {
     let url = format!("http://{}/v1/AUTH_lab", server.address);
-    Lab(Lab::new().0.with_variable("OS_STORAGE_URL", url).with_variable("OS_AUTH_TOKEN", SECRET_KEY.into()))
+    Lab::of(Lab::new().sandbox.with_variable("OS_STORAGE_URL", url).with_variable("OS_AUTH_TOKEN", SECRET_KEY.into()))
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn check(lab: &Lab, to: &StorageServer, round: usize, are_all: bool) {
         "echo '{}' | while read s f; do f=/srv/tree/$f; {ignore} echo \"$s  $f\" | sha256sum -c || exit; done",
         sums.trim()
     );
-    lab.0.muster(&["exec", "*", "--", "sh", "-c", &script]).success();
+    lab.sandbox.muster(&["exec", "*", "--", "sh", "-c", &script]).success();
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
     }
     let [source, target] = [&from, &to].map(|server| server.s3_url("lab"));
     lab.shell(&format!("muster data mkdir {source}; muster data mkdir {target}; muster copy tree {source}/"));
-    let (mut controller, rounds, mut repeated) = (lab.serve("--dry-run"), count(FAULTS.len(), 40), 0);
+    let (mut controller, rounds, mut repeated) = (lab.serve(&["--dry-run"]), count(FAULTS.len(), 40), 0);
     for round in 0..rounds {
         let (lines, fault) = (lines(&from, &to, round), FAULTS[round % FAULTS.len()]);
         let clients: Vec<Running> = lines.iter().map(|line| lab.start(line)).collect();
@@ -69,10 +69,10 @@ fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
             "controller" => {
                 controller.kill();
                 lab.kill_runner();
-                controller = lab.serve("--dry-run");
+                controller = lab.serve(&["--dry-run"]);
             }
             "node" => {
-                NodeProcesses::of(&lab.0, &node).signal(Signal::SIGKILL, |_, _| true);
+                NodeProcesses::of(&lab.sandbox, &node).signal(Signal::SIGKILL, |_, _| true);
                 // The supervisor may not have noticed the end yet.
                 let has_ended = || lab.muster(&format!("exec {node} -- true")).stderr.contains("muster ").then_some(());
                 wait_for("the end of the node", PATIENCE, has_ended);

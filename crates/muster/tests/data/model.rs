@@ -106,10 +106,10 @@ fn expected(source: &Tree, target: &Tree, route: Route, delete: bool, exclude: b
 
 /// Runs a script that copies `$W/source` to `$W/target` with the function `copy`. Returns whether that has succeeded.
 fn check(lab: &Lab, route: Route, script: &str, seed: u64) -> bool {
-    let world = lab.0.work().join(format!("world-{seed}"));
+    let world = lab.sandbox.work().join(format!("world-{seed}"));
     let (from, to) = (world.join("source"), world.join("target"));
     let mut generator = Generator { random: StdRng::seed_from_u64(seed), route, outside: world.join("outside") };
-    lab.0.write(&format!("world-{seed}/outside/a"), "outside");
+    lab.sandbox.write(&format!("world-{seed}/outside/a"), "outside");
     generator.fill(&from, 2, true);
     generator.fill(&to, 2, false);
     let others = || read(&world, false).into_iter().filter(|it| !it.0.starts_with("target")).collect::<Tree>();

@@ -1,11 +1,11 @@
 //! Copies that nodes pass on to each other.
 
-use muster_testkit::PATIENCE;
 use muster_testkit::storage::{StorageServer, rclone, unpacked};
+use muster_testkit::{PATIENCE, assert_says};
 use muster_testkit::{count, figure, require_nodes, skipped, wait_for};
 use serde_json::Value;
 
-use crate::{LARGE, Lab, assert_says};
+use crate::{LARGE, Lab};
 
 /// Prints everything about a folder that a copy must keep.
 const DESCRIBE: &str = r"find . -mindepth 1 -printf '%p %y %m %l\n' -type f -printf '%T@ ' -exec cksum {} \; | sort";
@@ -13,14 +13,14 @@ const DESCRIBE: &str = r"find . -mindepth 1 -printf '%p %y %m %l\n' -type f -pri
 pub(crate) fn cluster(nodes: u32) -> Lab {
     require_nodes();
     let lab = Lab::new();
-    lab.0.write("cluster.yaml", &format!("cluster: data\ngroups: {{ n: {{ count: {nodes} }} }}\n"));
+    lab.sandbox.write("cluster.yaml", &format!("cluster: data\ngroups: {{ n: {{ count: {nodes} }} }}\n"));
     lab.muster("up").success();
     lab
 }
 
 #[track_caller]
 fn assert_same(lab: &Lab, folder: &str, nodes: &[&str]) {
-    lab.0.write("describe", DESCRIBE);
+    lab.sandbox.write("describe", DESCRIBE);
     for node in nodes {
         lab.shell(&format!(
             "diff <(cd {folder}; sh ../describe) <(muster exec {node} --cwd /srv/{folder} -- sh <describe) >&2"
@@ -65,7 +65,9 @@ fn nodes_get_chunks_from_each_other_and_continue_after_a_kill() {
     lab.write("tree/large", 1, LARGE);
     let copy = lab.start("copy --bwlimit 1M tree *:/srv/");
     let has_begun = || {
-        lab.0.muster(&["exec", "*", "--", "sh", "-c", "test $(cat /srv/tree/.muster-part-* | wc -c) -gt 1000000"]).code
+        lab.sandbox
+            .muster(&["exec", "*", "--", "sh", "-c", "test $(cat /srv/tree/.muster-part-* | wc -c) -gt 1000000"])
+            .code
             == 0
     };
     wait_for("a part on each node", PATIENCE, || has_begun().then_some(()));
@@ -136,7 +138,7 @@ fn names_that_a_node_takes_for_one_are_refused() {
 fn many_files_are_copied() {
     let (lab, server, files) = (cluster(2), StorageServer::s3(), count(1200, 100_000));
     for number in 0..files {
-        lab.0.write(&format!("many/{}/{number}", number % 100), &number.to_string());
+        lab.sandbox.write(&format!("many/{}/{number}", number % 100), &number.to_string());
     }
     let run = |line: &str| lab.start(&format!("--json copy {line}")).wait_within(6 * PATIENCE).success();
     figure("files", files);

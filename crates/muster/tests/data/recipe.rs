@@ -10,7 +10,7 @@ const GUIDE: &str = include_str!("../../../../docs/guides/dataavenue.md");
 #[test]
 fn the_file_of_the_guide_is_valid() {
     let lab = Lab::new();
-    lab.0.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
+    lab.sandbox.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
     lab.muster("validate").success();
 }
 
@@ -18,11 +18,11 @@ fn the_file_of_the_guide_is_valid() {
 #[test]
 #[ignore = "soak data"]
 fn the_cluster_of_the_guide_copies_between_its_servers() {
-    let lab = Lab(Sandbox::new(program!()).with_images());
+    let lab = Lab::of(Sandbox::new(program!()).with_images());
     require_nodes();
-    lab.0.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
+    lab.sandbox.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
     let (guide, _) = GUIDE.split_once("```sh\nmuster down").unwrap();
-    guide::run(&lab.0, guide);
+    guide::run(&lab.sandbox, guide);
     let (port, secret) = (free_port(), lab.shell("muster exec storage-1 -- cat /etc/object-storage/secret_key"));
     let mut forward = lab.start(&format!("forward storage-1 {port}:80 --json"));
     forward.wait_line(PATIENCE, |_| true).unwrap();
@@ -36,7 +36,7 @@ fn the_cluster_of_the_guide_copies_between_its_servers() {
     for url in ["swift://lab".to_owned(), format!("s3+http://127.0.0.1:{port}/other")] {
         let sandbox = Sandbox::new(program!());
         let client =
-            Lab(variables.clone().into_iter().fold(sandbox, |it, (name, value)| it.with_variable(name, value)));
+            Lab::of(variables.clone().into_iter().fold(sandbox, |it, (name, value)| it.with_variable(name, value)));
         exercise(&client, &url);
         assert_eq!(client.muster("data ls swift://lab_segments").success().stdout, "");
         figure("checked-with-swift", url.split(':').next().unwrap());

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use muster_testkit::storage::{ACCESS_KEY, SECRET_KEY, StorageServer};
-use muster_testkit::{HttpMock, SshHosts, require_networks};
+use muster_testkit::{HttpMock, SshHosts, assert_says, require_networks};
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 /// Copies a tree to a folder of a system and back, changes it, and removes it.
 pub(crate) fn exercise(lab: &Lab, url: &str) {
@@ -53,7 +53,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
 #[test]
 fn s3_explains_refusals() {
     let (lab, server) = (Lab::new(), StorageServer::s3());
-    lab.0.write("tree/file", "text");
+    lab.sandbox.write("tree/file", "text");
     assert_says(&lab.muster(&format!("copy tree {}", server.s3_url("none/x"))).exits(1), "there is no bucket `none`");
     lab.shell("touch empty");
     assert_says(&lab.muster(&format!("copy empty {}", server.s3_url(""))).exits(1), "a file must be in a bucket");
@@ -70,8 +70,8 @@ fn s3_explains_refusals() {
 
 pub(crate) fn with_netrc() -> Lab {
     let lab = Lab::new();
-    let file = lab.0.write("netrc", &format!("machine 127.0.0.1 login {ACCESS_KEY} password {SECRET_KEY}\n"));
-    Lab(lab.0.with_variable("NETRC", file.display().to_string()))
+    let file = lab.sandbox.write("netrc", &format!("machine 127.0.0.1 login {ACCESS_KEY} password {SECRET_KEY}\n"));
+    Lab::of(lab.sandbox.with_variable("NETRC", file.display().to_string()))
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn webdav_says_where_credentials_belong() {
 fn sftp_stores_files_and_reports_a_full_disk() {
     let hosts = SshHosts::new(1, 0);
     let (_inside, lab) = (hosts.enter(), Lab::new());
-    let lab = Lab(lab.0.with_variable("MUSTER_SSH_CONFIG", hosts.config().display().to_string()));
+    let lab = Lab::of(lab.sandbox.with_variable("MUSTER_SSH_CONFIG", hosts.config().display().to_string()));
     exercise(&lab, "sftp://a1/~/lab");
     hosts.run("a1", "mkdir /small && mount -t tmpfs -o size=1m tmpfs /small");
     assert_says(&lab.muster("copy back/sub/large sftp://a1/small/").exits(1), "its disk is probably full");

@@ -1,20 +1,20 @@
 //! Inputs and outputs of tasks.
 
-use muster_testkit::Server;
 use muster_testkit::storage::StorageServer;
+use muster_testkit::{Server, assert_says};
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 #[test]
 fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
     let (lab, server, temporary) = (Lab::new(), StorageServer::s3(), tempfile::tempdir().unwrap());
-    let lab = Lab(lab.0.with_variable("TMPDIR", temporary.path().display().to_string()));
+    let lab = Lab::of(lab.sandbox.with_variable("TMPDIR", temporary.path().display().to_string()));
     let url = server.s3_url("lab");
     lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/; muster copy in {url}/twin"));
-    let (controller, worker) = (lab.serve(""), lab.start("worker"));
+    let (controller, worker) = (lab.serve(&[]), lab.start("worker"));
     let submit = |options: &str, script: &str| {
         let words: Vec<&str> = ["task", "submit", "--wait"].into_iter().chain(options.split(' ')).collect();
-        lab.0.muster(&[&words[..], &["--", "sh", "-c", script]].concat())
+        lab.sandbox.muster(&[&words[..], &["--", "sh", "-c", script]].concat())
     };
     let options = format!("--array 1-3 --input {url}/in --input {url}/twin:sub/other --output out:{url}/out-{{{{.}}}}");
     submit(&options, "echo {{.}} >>in; cat in sub/other >out").success();
@@ -48,11 +48,11 @@ fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
 #[test]
 fn a_container_has_its_inputs_and_outputs_in_its_working_folder() {
     let (docker, server) = (Server::docker(), StorageServer::s3());
-    let (lab, url) = (Lab(Lab::new().0.with_variable("DOCKER_HOST", docker.address())), server.s3_url("lab"));
+    let (lab, url) = (Lab::of(Lab::new().sandbox.with_variable("DOCKER_HOST", docker.address())), server.s3_url("lab"));
     let temporary = tempfile::tempdir().unwrap();
-    let lab = Lab(lab.0.with_variable("TMPDIR", temporary.path().display().to_string()));
+    let lab = Lab::of(lab.sandbox.with_variable("TMPDIR", temporary.path().display().to_string()));
     lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/"));
-    let (controller, worker) = (lab.serve(""), lab.start("worker"));
+    let (controller, worker) = (lab.serve(&[]), lab.start("worker"));
     let submit = format!("muster task submit --wait --image ubuntu --input {url}/in --output out:{url}/");
     assert_eq!(
         lab.shell(&format!("{submit} -- sh -c 'pwd; cat in in >out'; muster data cat {url}/out")),

@@ -1,9 +1,9 @@
 //! Copies that are interrupted, cancelled, or run in the background.
 
-use muster_testkit::PATIENCE;
 use muster_testkit::storage::StorageServer;
+use muster_testkit::{PATIENCE, assert_says};
 
-use crate::{LARGE, Lab, assert_says};
+use crate::{LARGE, Lab};
 
 fn prepare() -> (Lab, StorageServer) {
     let (lab, server) = (Lab::new(), StorageServer::s3());

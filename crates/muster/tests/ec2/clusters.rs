@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::ec2::{Ec2Server, Resource};
+use muster_testkit::guide::assert_lines;
 use muster_testkit::wait_for;
 
-use crate::{User, assert_says, new_sandbox};
+use crate::{User, new_sandbox};
 
 #[test]
 fn the_security_group_admits_a_hub_only_while_there_is_one() {
     let user = User::with_image();
     user.file("vpn: { hub: gate }\ngroups:\n  gate:\n  inner:\n    ec2: { public_ip: false }");
-    assert_says(&user.muster("up").success(), "allow TCP 7380, UDP 7380 from 0.0.0.0/0");
+    assert_lines(&user.muster("up").success(), "allow TCP 7380, UDP 7380 from 0.0.0.0/0");
     user.muster("plan --detailed-exitcode").success();
-    assert_says(&user.muster("vpn status").success(), "inner-1 172.28.240.2 through gate-1");
+    assert_lines(&user.muster("vpn status").success(), "inner-1 172.28.240.2 through gate-1");
     user.file("groups:\n  gate:\n  inner:\n    ec2: { public_ip: false }");
-    assert_says(&user.muster("up --yes").success(), "no longer allow TCP 7380, UDP 7380");
+    assert_lines(&user.muster("up --yes").success(), "no longer allow TCP 7380, UDP 7380");
 }
 
 #[test]
@@ -78,7 +79,7 @@ fn the_preflight_shows_all_problems_and_creates_nothing() {
     let user = User::new();
     user.cloud.model().forbidden.insert("RunInstances");
     user.file("groups:\n  many: { count: 201 }\n  odd: { image: debian-3, size: m6i.large, ec2: { key_name: lost } }");
-    assert_says(
+    assert_lines(
         &user.muster("up"),
         "ok credentials `default` 111122223333 test-1\nFAILED permissions\nfix: `ec2:RunInstances`\nFAILED image `debian-3`\n\
          FAILED key `lost`\nFAILED m6i.large offered\nFAILED addresses 202 200\nFAILED quota 404 256\nok clock agrees",
@@ -91,13 +92,13 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
     let user = User::with_image();
     user.cloud.machines().route_private();
     user.file("ec2: { spot: true, public_ip: false }\ngroups: { web: }");
-    assert_says(&user.muster("up").success(), "no node gets a public `jump`");
-    assert_says(&user.muster("state sweep --provider ec2 --yes").success(), "in use;\nNothing to remove.");
+    assert_lines(&user.muster("up").success(), "no node gets a public `jump`");
+    assert_lines(&user.muster("state sweep --provider ec2 --yes").success(), "in use;\nNothing to remove.");
 
     // Another account has no such machines, which must not look like a finished removal.
     let own = std::mem::take(&mut *user.cloud.model());
     user.cloud.model().account = "444455556666";
-    assert_says(&user.muster("down --yes"), "credentials belong to 444455556666");
+    assert_lines(&user.muster("down --yes"), "credentials belong to 444455556666");
     *user.cloud.model() = own;
 
     let tags = user.instance("web-1").tags;
@@ -111,13 +112,13 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
     assert_eq!(found["found"][0]["resources"].as_array().unwrap().len(), user.cloud.model().leftovers().len());
     let colleague = new_sandbox();
     user.cloud.configure(&colleague);
-    assert_says(
+    assert_lines(
         &colleague.muster(&["state", "sweep", "--provider", "ec2", "--yes"]).success(),
         "another machine\nNothing to remove.",
     );
     let sweep = ["state", "sweep", "--provider", "ec2", "--yes", "--scope", &tags["muster.scope"]];
     user.cloud.model().forbidden.insert("ReleaseAddress");
-    assert_says(&colleague.muster(&sweep).exits(1), "address eipalloc-1: UnauthorizedOperation");
+    assert_lines(&colleague.muster(&sweep).exits(1), "address eipalloc-1: UnauthorizedOperation");
     user.cloud.model().forbidden.clear();
     colleague.muster(&sweep).success();
     user.assert_nothing_left();
@@ -141,7 +142,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
 
     // A mistake in the file is found before the machine is replaced.
     user.file("expires: 1h\ngroups: { web: { image: ami-typo }, xen: }");
-    assert_says(&user.muster("up --yes"), "FAILED image");
+    assert_lines(&user.muster("up --yes"), "FAILED image");
     assert_eq!(user.muster("status --json").json()["nodes"][0]["addresses"][1], first.get("ipAddress"));
 
     // Old types such as t2 have other DMI data.
@@ -169,7 +170,7 @@ fn a_built_image_has_the_agent_which_came_through_the_bucket() {
     user.muster("up").success();
     assert_eq!(user.instance("web-2").get("imageId"), image);
     assert_eq!(["PUT object", "GET object"].map(|call| user.cloud.model().calls[call]), [1, 1]);
-    assert_says(&user.muster("image rm --provider ec2 ami"), "is used by");
+    assert_lines(&user.muster("image rm --provider ec2 ami"), "is used by");
     user.muster("down --yes").success();
     user.muster("image prune --provider ec2 --yes").success();
     user.assert_nothing_left();
@@ -177,7 +178,7 @@ fn a_built_image_has_the_agent_which_came_through_the_bucket() {
 
 #[test]
 fn listing_local_images_needs_no_account() {
-    assert_says(&new_sandbox().muster(&["image", "ls"]).success(), "There are no images.");
+    assert_lines(&new_sandbox().muster(&["image", "ls"]).success(), "There are no images.");
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn an_interruption_notice_drains_and_replaces_the_node() {
     let controller = user.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
     wait_for("a new machine", PATIENCE, || user.cloud.model().node("hand-1").filter(|found| found.id != first));
     assert_eq!(user.muster("task submit --wait -- hostname").success().stdout, "hand-1\n");
-    assert_says(&user.muster("logs").success(), "hand-1: drain: done");
+    assert_lines(&user.muster("logs").success(), "hand-1: drain: done");
     controller.kill();
 }
 
@@ -207,7 +208,7 @@ fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
     let command = user.sandbox.start(&["exec", "web-1", "--", "ip", "rule"]);
     std::thread::sleep(Duration::from_secs(6));
     drop(model);
-    assert_says(&command.wait_within(PATIENCE).success(), "7374 blackhole");
+    assert_lines(&command.wait_within(PATIENCE).success(), "7374 blackhole");
 }
 
 #[test]
@@ -223,7 +224,7 @@ fn the_state_has_the_host_keys_for_computers_that_have_never_logged_in() {
     documents.put(&name, format!("machine {}", documents.text("key.pub").unwrap().unwrap())).unwrap();
     fs_err::remove_file(&file).unwrap();
     // It logs in to head-1.
-    assert_says(&user.muster("exec inner-1 -- true"), "host key");
+    assert_lines(&user.muster("exec inner-1 -- true"), "host key");
     fs_err::write(&file, "").unwrap();
     user.muster("exec inner-1 -- true").success();
     assert_eq!(documents.text(&name).unwrap(), Some(fs_err::read_to_string(&file).unwrap()));

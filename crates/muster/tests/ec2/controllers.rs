@@ -38,7 +38,7 @@ struct Site {
     address: String,
 }
 
-struct Lab<'a> {
+struct Controllers<'a> {
     user: &'a User,
     postgres: &'a mut Postgres,
     sites: Vec<Site>,
@@ -85,7 +85,7 @@ impl Drop for Site {
     }
 }
 
-impl Lab<'_> {
+impl Controllers<'_> {
     /// Waits until the number of the active controller and the count of all are as wanted, and returns the former.
     fn active(&self, is_wanted: impl Fn(usize, usize) -> bool) -> usize {
         wait_for("the controllers", PATIENCE, || {
@@ -182,7 +182,7 @@ fn sites(user: &User, postgres: &Postgres) -> Vec<Site> {
 }
 
 /// Adds a context for each controller, and selects one with all. Returns a client for all of them.
-fn add_contexts(lab: &Lab<'_>) -> Client {
+fn add_contexts(lab: &Controllers<'_>) -> Client {
     let invitation = lab.user.muster("operator add client --json").success().json();
     lab.client.write("token", invitation["token"].as_str().unwrap());
     let addresses: Vec<String> = lab.sites.iter().map(|site| site.address.clone()).collect();
@@ -239,7 +239,7 @@ fn three_controllers_lose_and_duplicate_nothing() {
     user.muster("up").success();
     user.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
     let (client, sites) = (new_sandbox(), sites(&user, &postgres));
-    let mut lab = Lab { user: &user, postgres: &mut postgres, sites, client: &client, takeovers: Vec::new() };
+    let mut lab = Controllers { user: &user, postgres: &mut postgres, sites, client: &client, takeovers: Vec::new() };
     add_contexts(&lab);
     client
         .muster(&["task", "schedule", "add", "tick", "* * * * *", "--overlap", "allow", "--name", "tick", "--", "true"])
@@ -280,7 +280,7 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
     user.muster("up").success();
     user.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
     let (sandbox, sites) = (new_sandbox(), sites(&user, &postgres));
-    let mut lab = Lab { user: &user, postgres: &mut postgres, sites, client: &sandbox, takeovers: Vec::new() };
+    let mut lab = Controllers { user: &user, postgres: &mut postgres, sites, client: &sandbox, takeovers: Vec::new() };
     let (client, plain) = (add_contexts(&lab), Options::default());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let scale = |count: u32| {

@@ -1,9 +1,10 @@
 //! No expiry fails silently because of missing credentials, and none outlasts a change of the owner.
 
 use muster_testkit::ec2::Ec2Server;
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{Output, PATIENCE, Running, wait_for};
 
-use crate::{User, assert_says};
+use crate::User;
 
 impl User {
     fn with_keys_in_variables(&self, words: &str) -> Output {
@@ -20,9 +21,9 @@ fn an_expiry_without_credentials_is_reported_and_does_not_block_down() {
     user.sandbox.write("../home/.aws/credentials", "");
     user.file("expires: 1s\ngroups: { web: {} }");
     let muster = |words| user.with_keys_in_variables(words);
-    assert_says(&muster("up").success(), "warning: expiry cannot credentials");
+    assert_lines(&muster("up").success(), "warning: expiry cannot credentials");
     for command in ["ls", "status"] {
-        assert_says(&muster(command), "credentials");
+        assert_lines(&muster(command), "credentials");
     }
     muster("down --yes").success();
     user.assert_nothing_left();
@@ -45,7 +46,7 @@ fn neither_the_previous_owner_nor_its_expiry_removes_a_restored_cluster_that_is_
     user.sandbox.use_state_home("state");
     for command in ["down --yes", "up --yes", "stop", "extend 1m", "volume rm data --yes", "service add clock -- true"]
     {
-        assert_says(&user.muster(command).exits(5), "another owner");
+        assert_lines(&user.muster(command).exits(5), "another owner");
     }
     let expire = "UPDATE cluster SET record = json_set(record, '$.term.ends_at', '2026-01-01T00:00:00Z')";
     assert_eq!(old_state.execute(expire, []), Ok(1));

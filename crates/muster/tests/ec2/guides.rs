@@ -1,8 +1,9 @@
 //! Runs the commands of the guides against the test server.
 
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{CloudMachines, PATIENCE, guide, wait_for};
 
-use crate::{User, assert_says, new_sandbox};
+use crate::{User, new_sandbox};
 
 const EC2: &str = include_str!("../../../../docs/guides/ec2.md");
 const HYBRID: &str = include_str!("../../../../docs/guides/hybrid.md");
@@ -54,8 +55,8 @@ fn from_an_empty_account_to_slurm_and_back() {
     // Also on a built image, cloud-init runs the user data, and the modules that are left to it.
     user.file(PUPPET);
     user.muster("image build -f cluster.yaml").success();
-    assert_says(&user.muster("up").success(), "with the agent");
-    assert_says(&user.muster("exec web-1 -- cat /srv/calls").success(), "agent --test");
+    assert_lines(&user.muster("up").success(), "with the agent");
+    assert_lines(&user.muster("exec web-1 -- cat /srv/calls").success(), "agent --test");
 }
 
 #[test]

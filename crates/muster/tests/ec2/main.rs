@@ -67,8 +67,3 @@ impl User {
         assert_eq!(self.cloud.model().leftovers(), Vec::<String>::new());
     }
 }
-
-#[track_caller]
-fn assert_says(output: &Output, lines: &str) {
-    assert_eq!(muster_testkit::guide::missing(lines, output), None, "{output}");
-}

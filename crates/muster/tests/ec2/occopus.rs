@@ -1,9 +1,10 @@
 //! Files of Occopus for EC2, and for clouds that have no provider.
 
 use muster_testkit::ec2::Ec2Server;
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{Sandbox, guide};
 
-use crate::{User, assert_says, new_sandbox};
+use crate::{User, new_sandbox};
 
 fn describe(sandbox: &Sandbox, resource: &str) {
     sandbox.write("infra.yaml", "infra_name: greeting\nuser_id: me\nnodes:\n  - { name: web, type: greeter }\n");
@@ -24,7 +25,7 @@ fn occopus_build_creates_the_machine_of_the_resource_section() {
     let entry =
         |name, id| format!("  - {{ type: ec2, name: {name}, auth_data: {{ accesskey: {id}, secretkey: hush }} }}\n");
     sandbox.write("auth_data.yaml", &format!("resource:\n{}", entry("other", "WRONG")));
-    assert_says(&user.muster("up infra.yaml"), "0 entries apply");
+    assert_lines(&user.muster("up infra.yaml"), "0 entries apply");
     sandbox.write("keys.yaml", &format!("resource:\n{}{}", entry("other", "WRONG"), entry("lab", Ec2Server::KEY_ID)));
     for name in ["import", "build", "destroy"] {
         std::os::unix::fs::symlink(sandbox.program(), sandbox.work().join(format!("occopus-{name}"))).unwrap();
@@ -41,7 +42,7 @@ fn occopus_build_creates_the_machine_of_the_resource_section() {
     assert_eq!(user.muster("exec web-1 -- cat /srv/greeting").success().stdout, "hello\n");
     shell("./occopus-destroy -i one");
     user.assert_nothing_left();
-    assert_says(
+    assert_lines(
         &shell("mv keys.yaml auth_data.yaml; muster file import occopus infra.yaml; muster up"),
         "1 of 1 ready",
     );
@@ -62,9 +63,9 @@ fn files_for_other_clouds_can_be_read_and_up_names_the_missing_provider() {
         let sandbox = new_sandbox();
         describe(&sandbox, &format!("type: {name}, endpoint: 'https://cloud.invalid', {keys}"));
         let read = "muster validate infra.yaml; muster file render infra.yaml; muster file import occopus infra.yaml; muster validate";
-        assert_says(&guide::shell(&sandbox, read).wait().success(), "is valid\nhello");
+        assert_lines(&guide::shell(&sandbox, read).wait().success(), "is valid\nhello");
         for file in ["infra.yaml", "cluster.yaml"] {
-            assert_says(&sandbox.muster(&["up", file]).exits(65), &format!("`{name}`"));
+            assert_lines(&sandbox.muster(&["up", file]).exits(65), &format!("`{name}`"));
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The `ec2` command lines and the Python example in the README of sirikata-cluster.
 
 use muster_testkit::ec2::Resource;
-use muster_testkit::guide::shell;
+use muster_testkit::guide::{assert_lines, shell};
 use muster_testkit::{Output, PATIENCE};
 
-use crate::{User, assert_says};
+use crate::User;
 
 const EXAMPLE: &str = "import muster.sirikata as cluster, os.path
 cluster.util.config.env()
@@ -23,8 +23,8 @@ fn the_readme_of_sirikata_cluster_works() {
     sandbox.muster(&["compat", "setup-links", ".", "sirikata-cluster.py"]).success();
     sandbox.write("installed/bin/space", "#!/bin/sh\nid -un >space.out\nexec sleep 1000\n");
     shell(sandbox, "mkdir installed/lib installed/share; chmod +x installed/bin/space").wait().success();
-    assert_says(&run("puppet master config --yes"), "not needed");
-    assert_says(&run("puppet slaves restart"), "not needed");
+    assert_lines(&run("puppet master config --yes"), "not needed");
+    assert_lines(&run("puppet slaves restart"), "not needed");
     run("sirikata package installed");
     run("ec2 sirikata package installed");
     for _ in 0..2 {
@@ -42,24 +42,24 @@ fn the_readme_of_sirikata_cluster_works() {
     assert_eq!(user.instance("node-1").request.get("SecurityGroupId.1"), group.id);
     assert_eq!(run("ec2 node ssh mycluster 1 --pem=key.pem 'id -un; ls ~/sirikata/bin'").stdout, "ubuntu\nspace\n");
     assert_eq!(run("ec2 node ssh mycluster 1 <<<'id -un'").stdout, "ubuntu\n");
-    assert_says(&run("ec2 fix corosync mycluster --pem=key.pem"), "not needed");
+    assert_lines(&run("ec2 fix corosync mycluster --pem=key.pem"), "not needed");
     run("ec2 sync sirikata installed/sirikata.tar.bz2 --notify-puppets=mycluster");
     run("ec2 sync files mycluster all local:installed/bin/space remote:copy");
     assert_eq!(run("ec2 ssh mycluster ls /home/ubuntu/copy").stdout.lines().count(), 2);
-    assert_says(&script(&user, "ec2 destroy mycluster").exits(1), "terminate them");
+    assert_lines(&script(&user, "ec2 destroy mycluster").exits(1), "terminate them");
 
     sandbox.write("example.py", EXAMPLE);
     let package = concat!(env!("CARGO_MANIFEST_DIR"), "/../../python");
-    assert_says(&shell(sandbox, &format!("PYTHONPATH={package} python3 -B example.py")).wait().success(), "runs on");
+    assert_lines(&shell(sandbox, &format!("PYTHONPATH={package} python3 -B example.py")).wait().success(), "runs on");
     run("ec2 service status mycluster space");
-    assert_says(&run("ec2 ssh mycluster cat /home/ubuntu/space.out"), "ubuntu");
+    assert_lines(&run("ec2 ssh mycluster cat /home/ubuntu/space.out"), "ubuntu");
     run("ec2 remove all services mycluster");
     script(&user, "ec2 service status mycluster space").exits(64);
     run("ec2 nodes terminate mycluster");
 
     run("ec2 nodes request spot instances mycluster 0.01");
     assert_eq!(user.instance("node-2").request.get("InstanceMarketOptions.SpotOptions.MaxPrice"), "0.01");
-    assert_says(&run("ec2 nodes import mycluster"), "not needed");
+    assert_lines(&run("ec2 nodes import mycluster"), "not needed");
     run(&format!("ec2 nodes import mycluster {}", user.instance("node-1").id));
     script(&user, "ec2 nodes import mycluster i-4567899 i-9876544").exits(64);
     run("ec2 nodes terminate mycluster");

@@ -1,9 +1,10 @@
 //! Warnings of plans, encrypted volumes, and settings that change without new machines.
 
 use muster_testkit::ec2::Resource;
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{CloudMachines, Sandbox, install_released, replace_program};
 
-use crate::{User, assert_says, new_sandbox};
+use crate::{User, new_sandbox};
 
 const FOREIGN: &str = "vol-foreign";
 
@@ -41,7 +42,7 @@ fn plans_warn_of_files_that_cannot_work_or_cost_more() {
         ("ec2: { region: eu central }\ngroups: { web: }", "`eu central` is not the name of a region"),
     ] {
         user.file(file);
-        assert_says(&user.muster("plan"), warning);
+        assert_lines(&user.muster("plan"), warning);
     }
     *user.cloud.model().resources.last_mut().unwrap() = table("<natGatewayId>nat-1</natGatewayId>");
     user.file(private);
@@ -69,7 +70,7 @@ fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
     let own = attach_foreign_volume(&user, &first.id);
 
     file("tags: { team: c }, open: { 53/udp: 192.0.2.0/24 }, cpu_credits: standard, encrypted: false");
-    assert_says(&user.muster("plan"), "web-1 team=c; old; standard; UDP 53");
+    assert_lines(&user.muster("plan"), "web-1 team=c; old; standard; UDP 53");
     user.muster("up --yes").success();
     let changed = user.instance("web-1");
     assert_eq!((&changed.id, changed.get("cpuCredits")), (&first.id, "standard"));
@@ -94,19 +95,19 @@ fn security_groups_have_a_condition_and_are_in_the_preview_of_down() {
     };
     assert_eq!(state(0), "healthy");
     let preview = user.muster("down --dry-run").success();
-    assert_says(&preview, "the security group is deleted; it allows TCP 443 from 192.0.2.0/24");
-    assert_says(&preview, "remove network ec2:");
+    assert_lines(&preview, "the security group is deleted; it allows TCP 443 from 192.0.2.0/24");
+    assert_lines(&preview, "remove network ec2:");
 
     for group in &mut user.cloud.model().resources {
         group.rules.retain(|rule| !rule.contains(">443<"));
     }
     assert_eq!(state(0), "warning");
     // `explain` does not read the groups, and shows the last result.
-    assert_says(&user.muster("explain firewall/ec2"), "has no rule for TCP 443 from 192.0.2.0/24");
+    assert_lines(&user.muster("explain firewall/ec2"), "has no rule for TCP 443 from 192.0.2.0/24");
 
     user.cloud.model().forbidden.insert("DescribeSecurityGroups");
     assert_eq!(state(3), "unknown");
-    assert_says(&user.muster("down --dry-run").success(), "remove firewall ec2/*: cannot be listed:");
+    assert_lines(&user.muster("down --dry-run").success(), "remove firewall ec2/*: cannot be listed:");
     user.cloud.model().forbidden.clear();
 
     user.muster("up --yes").success();
@@ -131,16 +132,16 @@ fn tagged_machines_of_the_released_version_are_kept() {
     let first = ids();
 
     replace_program(new_sandbox().program(), &program);
-    assert_says(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
+    assert_lines(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
     // The second change finds the machines with today's hashes.
     for team in ["b", "c"] {
         file(&format!("team: {team}, site: north"), "role: store");
-        assert_says(&user.muster("plan").success(), &format!("web-1 team={team}"));
+        assert_lines(&user.muster("plan").success(), &format!("web-1 team={team}"));
         user.muster("up --yes").success();
         let tags = user.instance("db-1").tags;
         assert_eq!([&tags["team"], &tags["site"], &tags["role"]], [team, "north", "store"]);
         assert_eq!(ids(), first);
-        assert_says(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
+        assert_lines(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
     }
     user.muster("down --yes").success();
     user.assert_nothing_left();
@@ -152,9 +153,9 @@ fn prune_keeps_the_images_of_colleagues_and_sweep_names_its_region() {
     user.muster("image build --provider ec2").success();
     let colleague = new_sandbox();
     user.cloud.configure(&colleague);
-    assert_says(&colleague.muster(&["image", "prune", "--provider", "ec2", "--yes"]).success(), "0 images removed");
-    assert_says(&user.muster("state sweep --provider ec2 --dry-run").success(), "searched the region test-1;");
-    assert_says(&user.muster("image prune --provider ec2"), "unused: (debian-12");
+    assert_lines(&colleague.muster(&["image", "prune", "--provider", "ec2", "--yes"]).success(), "0 images removed");
+    assert_lines(&user.muster("state sweep --provider ec2 --dry-run").success(), "searched the region test-1;");
+    assert_lines(&user.muster("image prune --provider ec2"), "unused: (debian-12");
     user.muster("image prune --provider ec2 --yes").success();
     user.assert_nothing_left();
 }

@@ -2,7 +2,7 @@
 
 use muster_testkit::Package;
 
-use crate::lab::Lab;
+use crate::lab::Subject;
 use crate::laws::{self, items};
 use crate::sequence::Sequence;
 
@@ -43,7 +43,7 @@ const EFFECTS: [(&str, &str); 10] = [
 #[test]
 #[ignore = "soak software"]
 fn the_example_works_is_repaired_and_leaves_only_what_is_listed() {
-    let lab = Lab::new(&Sequence::parse("used: up"));
+    let lab = Subject::new(&Sequence::parse("used: up"));
     let hosts = lab.hosts.as_ref().unwrap();
     hosts.repository().add("telnetd", &Package::default());
     hosts.prepare_intranet(2, &lab.sandbox);

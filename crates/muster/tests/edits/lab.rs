@@ -1,11 +1,12 @@
 //! Provides the machines, the state folder and the controller of one cluster, and runs the program on them.
 
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use muster_testkit::{Inside, Network, Output, PATIENCE, Package, Running, Sandbox, SshHosts, wait_for};
+use muster_testkit::{Lab, Network, Output, PATIENCE, Package, Running, Sandbox, SshHosts, wait_for};
 use nix::sys::signal::Signal;
 use regex::Regex;
 
@@ -20,19 +21,29 @@ const UP: &str = "up --yes --allow-destroy=9 --jsonl";
 
 static SOFTWARE: LazyLock<PathBuf> = LazyLock::new(publish_software);
 
-/// The fields are dropped in this order: the sandbox removes its cluster while the machines can still be reached.
-pub(crate) struct Lab {
+/// The cluster that is edited. Its controller ends before its lab.
+pub(crate) struct Subject {
     controller: Option<Running>,
-    pub(crate) sandbox: Sandbox,
-    _inside: Option<Inside>,
-    pub(crate) hosts: Option<SshHosts>,
+    lab: Lab<Equipment>,
     machines: Machines,
     probes: Vec<&'static Probe>,
     /// The arguments that the current file needs.
     arguments: String,
 }
 
-impl Lab {
+pub(crate) struct Equipment {
+    pub(crate) hosts: Option<SshHosts>,
+}
+
+impl Deref for Subject {
+    type Target = Lab<Equipment>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.lab
+    }
+}
+
+impl Subject {
     /// Moves this thread into the network of the lab until it is dropped. Only nodes with systemd get none, since their
     /// owner downloads images and packages.
     pub(crate) fn new(sequence: &Sequence) -> Self {
@@ -66,23 +77,20 @@ impl Lab {
         probes.sort_by_key(|probe| &probe.command);
         probes.dedup_by_key(|probe| probe.command.clone());
 
-        let mut lab = Self {
-            controller: None,
-            sandbox,
-            _inside: inside,
-            hosts,
-            machines: sequence.machines,
-            probes,
-            arguments: String::new(),
-        };
+        let mut lab = Lab::with(sandbox, Equipment { hosts });
+        if let Some(network) = inside {
+            lab = lab.inside(network);
+        }
+
+        let mut subject = Self { controller: None, lab, machines: sequence.machines, probes, arguments: String::new() };
         if sequence.controller {
-            lab.start_controller();
+            subject.start_controller();
         }
         if sequence.to_string().contains("certificate") {
-            lab.muster("ca create first").success();
-            lab.muster("ca create second").success();
+            subject.muster("ca create first").success();
+            subject.muster("ca create second").success();
         }
-        lab
+        subject
     }
 
     pub(crate) fn write_file(&mut self, settings: &Settings, mistake: Option<Mistake>) {

@@ -137,10 +137,10 @@ fn two_clusters_share_a_card_but_no_subnet_and_no_machine() {
     let (sandbox, link) = with_image();
     let _inside = link.server.enter();
     apply(&sandbox, &file(), &[]).kill();
-    assert_prints(&sandbox.muster(&["plan", "--name", "second"]).exits(1), "clusters boots 52:54:00:93:01:01");
+    assert_says(&sandbox.muster(&["plan", "--name", "second"]).exits(1), "clusters boots 52:54:00:93:01:01");
     let second = file().replace("rack", "second").replace(&entry(1), &entry(2));
     sandbox.write("cluster.yaml", &second);
-    assert_prints(&sandbox.muster(&["plan"]).exits(1), "give this cluster its own `subnet`");
+    assert_says(&sandbox.muster(&["plan"]).exits(1), "give this cluster its own `subnet`");
 
     pxe::ip(&link.server, "address add 10.97.0.1/16 dev boot0");
     apply(&sandbox, &second.replace("10.93.", "10.97."), &[]).kill();
@@ -151,9 +151,9 @@ fn two_clusters_share_a_card_but_no_subnet_and_no_machine() {
     };
     assert_eq!([offer(1), offer(2)], ["10.93.1.1 10.93.0.1 shimx64.efi", "10.97.1.2 10.97.0.1 shimx64.efi"]);
     sandbox.write("cluster.yaml", &file().replace(&entry(1), &format!("{}, {}", entry(1), entry(2))));
-    assert_prints(&sandbox.muster(&["plan"]).exits(1), "clusters boots 52:54:00:93:01:02");
+    assert_says(&sandbox.muster(&["plan"]).exits(1), "clusters boots 52:54:00:93:01:02");
     let discovery = sandbox.muster(&["metal", "discover", "--interface", "boot0", "--hardware", "--yes"]);
-    assert_prints(&discovery.exits(1), "would also boot");
+    assert_says(&discovery.exits(1), "would also boot");
 
     sandbox.muster(&["down", "rack", "--yes"]).success();
     assert!(offer(2).starts_with("10.97.1.2"));
@@ -172,9 +172,9 @@ fn an_installer_is_armed_only_while_its_run_lasts() {
         up
     };
     let up = arm();
-    assert_prints(&sandbox.muster(&["status"]), "an open order lets db-1");
+    assert_says(&sandbox.muster(&["status"]), "an open order lets db-1");
     up.kill();
-    assert_prints(&sandbox.muster(&["status"]), "its order has ended");
+    assert_says(&sandbox.muster(&["status"]), "its order has ended");
     assert!(!is_armed() && machine.document("answers").is_none());
 
     sandbox.write("cluster.yaml", &file());

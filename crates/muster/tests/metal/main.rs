@@ -12,7 +12,7 @@ mod soaks;
 
 use std::time::Duration;
 
-use muster_testkit::{Inside, Output, Rack, Running, Sandbox};
+use muster_testkit::{Inside, Output, Rack, Running, Sandbox, assert_says};
 
 const LONGEST: Duration = Duration::from_mins(40);
 /// The start of a cluster file for the rack; the caller adds settings and closes the mapping.
@@ -46,9 +46,4 @@ impl Owner {
 
 fn host(number: u8, protocol: &str, more: &str) -> String {
     format!("{{ mac: '52:54:00:93:00:0{number}', bmc: '{protocol}://10.94.0.1{number}', {more} }}")
-}
-
-#[track_caller]
-fn assert_prints(output: &Output, expected: &str) {
-    assert!(output.stdout.contains(expected) || output.stderr.contains(expected), "expected `{expected}`: {output}");
 }

@@ -18,7 +18,7 @@ fn the_example_and_the_guide_are_valid() {
     let networks = format!("cluster: rack\nprovider: metal\n{}", networks.text);
     for file in [include_str!("../../../../examples/metal/cluster.yaml"), &guide[0].text, &networks] {
         sandbox.write("cluster.yaml", file);
-        assert_prints(&sandbox.muster(&["validate"]).success(), "2 nodes");
+        assert_says(&sandbox.muster(&["validate"]).success(), "2 nodes");
     }
 }
 
@@ -44,7 +44,7 @@ fn a_plan_names_disks_and_running_machines_and_touches_none() {
     }
     let refused = owner.muster("up");
     assert!(refused.code != 0, "{refused}");
-    assert_prints(&refused, "--yes");
+    assert_says(&refused, "--yes");
     assert_eq!(owner.rack.events(1), [""; 0]);
     assert_eq!(owner.rack.order("power 2"), "on");
 }
@@ -53,16 +53,16 @@ fn a_plan_names_disks_and_running_machines_and_touches_none() {
 fn a_bmc_that_controls_another_listed_machine_is_refused() {
     let hosts = "hosts: [{ mac: '52:54:00:93:00:01', bmc: 'redfish://10.94.0.12' }, { mac: '52:54:00:93:00:02' }]";
     let owner = with_hosts("--machine bmc-only --machine bmc-only", "subnet: 10.93.0.0/16", hosts);
-    assert_prints(&owner.muster("up --yes").exits(1), "controls the machine of db-2");
+    assert_says(&owner.muster("up --yes").exits(1), "controls the machine of db-2");
 }
 
 #[test]
 fn beside_the_site_s_server_the_plan_refuses_or_prints_its_setting() {
     let hosts = "hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1, loader: grub }]";
     let owner = with_hosts("--site-dhcp", "subnet: 10.93.0.0/16", hosts);
-    assert_prints(&owner.muster("up --yes").exits(1), "another DHCP server, 10.93.0.2");
+    assert_says(&owner.muster("up --yes").exits(1), "another DHCP server, 10.93.0.2");
     owner.sandbox.write("cluster.yaml", &format!("{HEAD}, proxy: true }}\ngroups: {{ db: {{ {hosts} }} }}"));
-    assert_prints(&owner.muster("plan"), "dhcp-boot=tag:muster,,,10.93.0.1");
+    assert_says(&owner.muster("plan"), "dhcp-boot=tag:muster,,,10.93.0.1");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn an_installer_always_needs_consent() {
     owner.sandbox.write("answers", "d-i netcfg/hostname string {{ name }}\n");
     let refused = owner.muster("up --yes");
     assert!(refused.code != 0, "{refused}");
-    assert_prints(&refused, "--allow-destroy=db-1");
+    assert_says(&refused, "--allow-destroy=db-1");
 }
 
 #[test]
@@ -100,13 +100,13 @@ fn a_bmc_that_lists_only_other_cards_needs_a_confirmation_and_can_be_described()
     let pair = r#"confirmed_bmcs: { "52:54:00:93:00:07": "redfish://10.94.0.11" }"#;
     let hosts = "hosts: [{ mac: '52:54:00:93:00:07', address: 10.93.2.1, bmc: 'redfish://10.94.0.11' }]";
     let owner = with_hosts("--machine bmc-only", "proxy: true", hosts);
-    assert_prints(&owner.muster("up --yes --allow-destroy=db-1").exits(1), pair);
+    assert_says(&owner.muster("up --yes --allow-destroy=db-1").exits(1), pair);
     owner.sandbox.write("cluster.yaml", &format!("{HEAD}, proxy: true, {pair} }}\ngroups: {{ db: {{ {hosts} }} }}"));
     owner.muster("plan").success();
 
     let report = owner.muster("metal bmc redfish://10.94.0.11 --json").success().json();
     assert_eq!((&report["facts"]["Cards"], &report["facts"]["Power"]), (&"52:54:00:93:00:01".into(), &"Off".into()));
-    assert_prints(&owner.muster("metal bmc ipmi://10.94.0.11").success(), "IPMI Version: 2.0");
+    assert_says(&owner.muster("metal bmc ipmi://10.94.0.11").success(), "IPMI Version: 2.0");
     assert_eq!(owner.rack.events(1), [""; 0]);
 }
 
@@ -114,15 +114,15 @@ fn a_bmc_that_lists_only_other_cards_needs_a_confirmation_and_can_be_described()
 fn the_plan_shows_the_rows_of_a_table_under_the_names_on_the_labels() {
     let owner = with_hosts("--no-redfish", "proxy: true", "hosts: { inventory: rack.csv, names: label }");
     owner.sandbox.write("rack.csv", "Label,MAC,IP,Disk\ncn01,5254.0093.0001,10.93.2.1,smallest\n");
-    assert_prints(&owner.muster("plan").success(), "cn01: MAC 52:54:00:93:00:01, address 10.93.2.1, disk smallest");
+    assert_says(&owner.muster("plan").success(), "cn01: MAC 52:54:00:93:00:01, address 10.93.2.1, disk smallest");
     owner.sandbox.write("rack.csv", "MAC\n5254.0093.0001\n");
-    assert_prints(&owner.muster("plan").exits(65), "no column of names");
+    assert_says(&owner.muster("plan").exits(65), "no column of names");
 }
 
 #[test]
 fn a_kernel_without_an_installer_is_refused() {
     let group = "metal: { diskless: true, kernel: linux }, hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1 }]";
-    assert_prints(&with_hosts("--no-redfish", "proxy: true", group).muster("plan").exits(1), "but no installer");
+    assert_says(&with_hosts("--no-redfish", "proxy: true", group).muster("plan").exits(1), "but no installer");
 }
 
 #[test]
@@ -149,5 +149,5 @@ fn what_would_depend_on_the_order_of_labels_or_lead_nowhere_is_refused() {
         "cluster.yaml",
         &example.replace("93:00:01\"", "93:00:01\", node: mgmt-1").replace("93:00:02\"", "93:00:02\", node: cn01"),
     );
-    assert_prints(&owner.muster("plan"), "cn01: MAC");
+    assert_says(&owner.muster("plan"), "cn01: MAC");
 }

@@ -23,8 +23,8 @@ fn the_right_volume_gets_the_system_and_boots_before_an_older_one() {
     wait_for("the older system", 2 * PATIENCE, || owner.rack.order("console 1").contains("grub>").then_some(()));
     let data = owner.data_disk(1);
 
-    assert_prints(&owner.muster("up --yes").exits(1), "no plan has shown its smallest disk");
-    assert_prints(&owner.muster("up --yes").success(), "db-1/0x5000000000000001");
+    assert_says(&owner.muster("up --yes").exits(1), "no plan has shown its smallest disk");
+    assert_says(&owner.muster("up --yes").success(), "db-1/0x5000000000000001");
     assert!(fs_err::metadata(owner.rack.file(1, "volume")).unwrap().blocks() == 0 && owner.data_disk(1) == data);
 
     let entries = owner.on("db-1", "efibootmgr -v").success().stdout;
@@ -75,18 +75,18 @@ groups:
     owner.muster("plan --detailed-exitcode").success();
 
     let changed = file.replace("vlan: 20, mtu: 1400", "vlan: 30").replace("10.93.0.0/16", "10.92.0.0/15, mtu: 1450");
-    assert_prints(&up(&changed).success(), "-Id=20 +Id=30");
-    assert_prints(&owner.on("cn01", "ip -d address").success(), "802.1Q id 30");
+    assert_says(&up(&changed).success(), "-Id=20 +Id=30");
+    assert_says(&owner.on("cn01", "ip -d address").success(), "802.1Q id 30");
     assert!(reaches("10.96.0.5") && reaches("10.95.0.1"));
 
-    assert_prints(&up(&changed.replace("card: enp0s16", "card: enp0s2")), "no further card `enp0s2`");
+    assert_says(&up(&changed.replace("card: enp0s16", "card: enp0s2")), "no further card `enp0s2`");
     owner.on("master", "systemctl start nftables && systemctl reload nftables").success();
     wait_for("the router's rules", PATIENCE, || reaches("10.95.0.1").then_some(()));
 
     // The head would leave the VLAN of the other node. The rest of the file is applied all the same.
     let wrong =
         changed.replacen("vlan: 30", "vlan: 31", 1).replace("  compute:", "  compute:\n    files: { /srv/new: text }");
-    assert_prints(&up(&wrong).exits(1), "returns to its old settings");
+    assert_says(&up(&wrong).exits(1), "returns to its old settings");
     owner.on("cn01", "cat /srv/new").success();
     wait_for("the old settings", PATIENCE, || reaches("10.96.0.5").then_some(()));
 
@@ -117,10 +117,10 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
     wait_for("the trial", PATIENCE, || has_gateway().then_some(()));
     up.kill();
     owner.sandbox.write("cluster.yaml", &file.replace("93:00:01", "93:00:11"));
-    assert_prints(&owner.muster("plan").exits(1), "still answers");
+    assert_says(&owner.muster("plan").exits(1), "still answers");
     owner.rack.order("off 1");
     owner.rack.order("new-card 1");
-    assert_prints(&owner.muster("up").exits(64), "becomes 52:54:00:93:00:11");
+    assert_says(&owner.muster("up").exits(64), "becomes 52:54:00:93:00:11");
     owner.muster("up --yes").success();
     is_intact();
 
@@ -160,10 +160,10 @@ groups:
     let file = file.replace("[baseline]", "[baseline, ledger]");
     owner.sandbox.write("cluster.yaml", &file);
     owner.muster("up --yes").success();
-    assert_prints(&owner.on("compute-1", "chronyc waitsync 30; chronyc -n sources"), "^* 10.93.0.5");
+    assert_says(&owner.on("compute-1", "chronyc waitsync 30; chronyc -n sources"), "^* 10.93.0.5");
     let initramfs = owner.on("head-1", "lsinitramfs /boot/initrd.img-* | grep -e firmware/ -e microcode/").success();
     for name in ["GenuineIntel.bin", "AuthenticAMD.bin", "firmware/bnx2x/", "firmware/qed/", "ice.pkg"] {
-        assert_prints(&initramfs, name);
+        assert_says(&initramfs, name);
     }
     let password = owner.on("head-1", "cat /etc/ledger.conf").success().stdout;
 
@@ -174,9 +174,9 @@ groups:
     fs_err::remove_dir_all(owner.sandbox.state()).unwrap();
     owner.sandbox.write("cluster.yaml", &without_compute.replace("10.93.0.53", "10.93.0.54"));
     owner.muster("state adopt --file cluster.yaml --yes").success();
-    assert_prints(&owner.muster("up --yes").success(), "does not match `dns`");
-    assert_prints(&owner.on("head-1", "cat /etc/resolv.conf; echo '# replace' >>/etc/resolv.conf"), "10.93.0.53");
-    assert_prints(&owner.muster("up --yes").success(), "+nameserver 10.93.0.54");
+    assert_says(&owner.muster("up --yes").success(), "does not match `dns`");
+    assert_says(&owner.on("head-1", "cat /etc/resolv.conf; echo '# replace' >>/etc/resolv.conf"), "10.93.0.53");
+    assert_says(&owner.muster("up --yes").success(), "+nameserver 10.93.0.54");
     let files = owner.on("head-1", "cat /etc/ledger.conf /etc/resolv.conf").success().stdout;
     assert_eq!(files, password + "nameserver 10.93.0.54\n");
     assert!(!owner.muster("plan --detailed-exitcode").success().to_string().contains("does not match"));

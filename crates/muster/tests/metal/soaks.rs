@@ -100,22 +100,22 @@ fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repea
     }
     figure("kills", stages.len());
     owner.muster("up --yes").success();
-    assert_prints(
+    assert_says(
         &owner.on("db-1", "dmesg | grep -i 'secure boot'; echo kept >/srv/file; sync").success(),
         "Secure boot enabled",
     );
-    assert_prints(&owner.muster("logs db-1 --console -n 1000").success(), "installing the boot loader");
+    assert_says(&owner.muster("logs db-1 --console -n 1000").success(), "installing the boot loader");
     owner.muster("node stop db-1 --yes").success();
     assert_eq!(owner.rack.order("power 1"), "off");
     owner.muster("node start db-1").success();
     assert_eq!(owner.on("db-1", "cat /srv/file").success().stdout, "kept\n");
 
     // A new cluster knows nothing of the old one, as after a lost state.
-    assert_prints(&owner.muster("down --yes").success(), "what is listed above is left");
+    assert_says(&owner.muster("down --yes").success(), "what is listed above is left");
     let written = || fs_err::metadata(owner.rack.file(1, "system")).unwrap().modified().unwrap();
     let before = written();
-    assert_prints(&owner.muster("up --yes").exits(1), "its disk is not blank, and was not written: SYSTEM-1");
-    assert_prints(&owner.muster("up --yes"), "--allow-destroy=db-1");
+    assert_says(&owner.muster("up --yes").exits(1), "its disk is not blank, and was not written: SYSTEM-1");
+    assert_says(&owner.muster("up --yes"), "--allow-destroy=db-1");
     assert!(written() == before && owner.data_disk(1) == data);
 }
 
@@ -136,13 +136,13 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     figure("first_boot_s", owner.muster("up").success().elapsed.as_secs());
     let has_firmware = || owner.on("web-1", "test -e /run/muster-metal/lower/lib/firmware/ath9k_htc").code == 0;
     owner.sandbox.write("cluster.yaml", &changed);
-    assert_prints(&owner.muster("up --yes").success(), "it gets a new image");
+    assert_says(&owner.muster("up --yes").success(), "it gets a new image");
     assert!(!has_firmware());
     owner.muster("access rotate --yes").success();
     figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
     assert!(has_firmware());
     owner.muster("metal rollback @web --json").success().json();
-    assert_prints(&owner.muster("up --yes").success(), "was rolled back");
+    assert_says(&owner.muster("up --yes").success(), "was rolled back");
     owner.muster("node reboot @web --batch 1 --yes").success();
     assert!(!has_firmware());
     // The key in the TPM has restored its identity, so no later boot has waited for an order.
@@ -174,7 +174,7 @@ fn a_diskless_machine_is_installed_before_it_holds_data() {
     // Version 0.3 has protected such a machine, and left it in memory.
     let state = rusqlite::Connection::open(owner.sandbox.state().join("muster.db")).unwrap();
     assert_eq!(state.execute("UPDATE node SET record = json_set(record, '$.keep', json('true'))", []), Ok(1));
-    assert_prints(&owner.muster("up --yes").exits(64), "db-1 would keep running from memory");
+    assert_says(&owner.muster("up --yes").exits(64), "db-1 would keep running from memory");
 }
 
 #[test]
@@ -192,10 +192,10 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
     let found = discovery.wait_within(LONGEST).success();
     figure("discovery_s", found.elapsed.as_secs());
     for expected in ["- { mac: \"52:54:00:93:00:01\" }", "disk SYSTEM-1 (", "blank)", "ext4 \"keep\"", "(e1000)"] {
-        assert_prints(&found, expected);
+        assert_says(&found, expected);
     }
     wait_for("the power to be off", LONGEST, || (owner.rack.order("power 1") == "off").then_some(()));
-    assert_prints(&owner.muster("up").success(), "neither a TPM nor UEFI variables");
+    assert_says(&owner.muster("up").success(), "neither a TPM nor UEFI variables");
     owner.rack.order("reset 1");
     wait_for("the remedy", LONGEST, || {
         owner.muster("status").stdout.contains("booted without its identity").then_some(())

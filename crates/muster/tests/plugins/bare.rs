@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use muster_testkit::{Boot, CloudMachines, Inside, PATIENCE, Sandbox, wait_for};
+use muster_testkit::guide::assert_lines;
+use muster_testkit::{Boot, CloudMachines, PATIENCE, wait_for};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{assert_says, sandbox_with, write_program};
+use crate::{sandbox_with, write_program};
 
 const IMAGE: &str = "with-agent";
 
@@ -24,10 +25,9 @@ struct Cloud {
     next: AtomicU8,
 }
 
-/// The sandbox is dropped first, because it removes its clusters.
-struct Lab {
-    sandbox: Sandbox,
-    _inside: Inside,
+type Lab = muster_testkit::Lab<Plugin>;
+
+struct Plugin {
     cloud: Arc<Cloud>,
     _plugins: TempDir,
 }
@@ -79,47 +79,46 @@ impl Cloud {
     }
 }
 
-impl Lab {
-    fn up(rest: &str) -> Self {
-        let (machines, plugins) = (CloudMachines::new(), tempfile::tempdir().unwrap());
-        let (sandbox, inside) = (sandbox_with(plugins.path()), machines.enter());
-        machines.route_private();
-        machines.image_with_program(IMAGE, sandbox.program());
-        let programs = machines.image(Some(IMAGE)).join("usr/local/bin");
-        fs_err::create_dir_all(&programs).unwrap();
-        write_program(&programs, "reboot", "exec /usr/sbin/poweroff");
+fn up(rest: &str) -> Lab {
+    let (machines, plugins) = (CloudMachines::new(), tempfile::tempdir().unwrap());
+    let (sandbox, inside) = (sandbox_with(plugins.path()), machines.enter());
+    machines.route_private();
+    machines.image_with_program(IMAGE, sandbox.program());
+    let programs = machines.image(Some(IMAGE)).join("usr/local/bin");
+    fs_err::create_dir_all(&programs).unwrap();
+    write_program(&programs, "reboot", "exec /usr/sbin/poweroff");
 
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let relay = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; echo \"$0 $(cat)\" >&3; cat <&3");
-        write_program(plugins.path(), "muster-provider-bare", &format!("exec bash -c '{relay}' \"$1\""));
-        let cloud = Arc::new(Cloud { machines, created: Mutex::default(), next: AtomicU8::new(1) });
-        let serving = Arc::downgrade(&cloud);
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let line = BufReader::new(&stream).lines().next().and_then(Result::ok).unwrap_or_default();
-                // A call may be ended at any point.
-                let Some((operation, request)) = line.split_once(' ') else { continue };
-                let (Some(cloud), Ok(request)) = (serving.upgrade(), serde_json::from_str(request)) else { continue };
-                writeln!(stream, "{}", cloud.answer(operation, &request)).ok();
-            }
-        });
-        sandbox.write("cluster.yaml", &format!("cluster: demo\nprovider: bare\n{rest}\n"));
-        sandbox.muster(&["up", "--yes"]).success();
-        Self { sandbox, _inside: inside, cloud, _plugins: plugins }
-    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let relay = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; echo \"$0 $(cat)\" >&3; cat <&3");
+    write_program(plugins.path(), "muster-provider-bare", &format!("exec bash -c '{relay}' \"$1\""));
+    let cloud = Arc::new(Cloud { machines, created: Mutex::default(), next: AtomicU8::new(1) });
+    let serving = Arc::downgrade(&cloud);
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let line = BufReader::new(&stream).lines().next().and_then(Result::ok).unwrap_or_default();
+            // A call may be ended at any point.
+            let Some((operation, request)) = line.split_once(' ') else { continue };
+            let (Some(cloud), Ok(request)) = (serving.upgrade(), serde_json::from_str(request)) else { continue };
+            writeln!(stream, "{}", cloud.answer(operation, &request)).ok();
+        }
+    });
+    sandbox.write("cluster.yaml", &format!("cluster: demo\nprovider: bare\n{rest}\n"));
+    sandbox.muster(&["up", "--yes"]).success();
+    Lab::with(sandbox, Plugin { cloud, _plugins: plugins }).inside(inside)
+}
 
-    fn down(self) {
-        assert_says(&self.sandbox.muster(&["down", "--yes"]).success(), "nothing is left");
-        assert!(self.cloud.created.lock().is_empty());
-    }
+fn down(lab: &Lab) {
+    assert_lines(&lab.sandbox.muster(&["down", "--yes"]).success(), "nothing is left");
+    assert!(lab.cloud.created.lock().is_empty());
 }
 
 #[test]
 fn a_node_is_rebooted_from_inside_and_is_not_stopped() {
-    let lab = Lab::up("groups: { web: }");
-    let Lab { sandbox, cloud, .. } = &lab;
-    assert_says(&sandbox.muster(&["exec", "web-1", "--", "hostname", "-f"]).success(), "web-1");
+    let lab = up("groups: { web: }");
+    let sandbox = &lab.sandbox;
+    let cloud = &lab.cloud;
+    assert_lines(&sandbox.muster(&["exec", "web-1", "--", "hostname", "-f"]).success(), "web-1");
     sandbox.muster(&["access", "rotate", "--yes"]).success();
     let reboot = sandbox.start(&["node", "reboot", "web-1", "--yes"]);
     wait_for("the shutdown", PATIENCE, || {
@@ -128,43 +127,44 @@ fn a_node_is_rebooted_from_inside_and_is_not_stopped() {
     });
     cloud.boot(1);
     reboot.wait().success();
-    assert_says(&sandbox.muster(&["node", "stop", "web-1", "--yes"]).exits(1), "does not shut down");
-    assert_says(&sandbox.muster(&["status"]).success(), "web-1 ready");
-    lab.down();
+    assert_lines(&sandbox.muster(&["node", "stop", "web-1", "--yes"]).exits(1), "does not shut down");
+    assert_lines(&sandbox.muster(&["status"]).success(), "web-1 ready");
+    down(&lab);
 }
 
 #[test]
 fn provider_test_leaves_the_machines_of_clusters_alone() {
-    let lab = Lab::up("groups: { web: }");
+    let lab = up("groups: { web: }");
     let only = "a_destroyed_machine_is_listed_no_more,the_console_keeps_to_the_limit";
     let test = lab.sandbox.muster(&["provider", "test", "bare", "--yes", "--only", only]);
-    assert_says(&test.success(), "1 passed, 1 skipped, 0 failed");
+    assert_lines(&test.success(), "1 passed, 1 skipped, 0 failed");
     assert_eq!(lab.cloud.created.lock().keys().collect::<Vec<_>>(), [&1]);
-    lab.down();
+    down(&lab);
 }
 
 #[test]
 #[ignore = "soak plugins"]
 fn healing_replaces_a_machine_that_cannot_be_rebooted() {
-    let lab = Lab::up("healing: { quarantine: 2s, patience: 2s }\ngroups: { web: { count: 3 } }");
-    let Lab { sandbox, cloud, .. } = &lab;
+    let lab = up("healing: { quarantine: 2s, patience: 2s }\ngroups: { web: { count: 3 } }");
+    let sandbox = &lab.sandbox;
+    let cloud = &lab.cloud;
     let (controller, hung) = (sandbox.start(&["serve", "--listen", "127.0.0.1:0"]), cloud.numbers_of("web-2"));
     cloud.machines.power_off(&hung[0].to_string());
     wait_for("another machine", Duration::from_mins(10), || (cloud.numbers_of("web-2") == [4]).then_some(()));
     wait_for("the node", PATIENCE, || (sandbox.muster(&["status"]).code == 0).then_some(()));
     assert_eq!(cloud.created.lock().len(), 3);
-    assert_says(&sandbox.muster(&["audit"]).success(), "web-2: decided to reboot\nweb-2: decided to replace");
+    assert_lines(&sandbox.muster(&["audit"]).success(), "web-2: decided to reboot\nweb-2: decided to replace");
     controller.kill();
-    lab.down();
+    down(&lab);
 }
 
 #[test]
 #[ignore = "soak plugins"]
 fn provider_test_fails_if_machines_ignore_a_reboot() {
-    let lab = Lab::up("groups: { web: { count: 0..1 } }");
+    let lab = up("groups: { web: { count: 0..1 } }");
     write_program(&lab.cloud.machines.image(Some(IMAGE)).join("usr/local/bin"), "reboot", "true");
     let case = muster_provider::contract::names().into_iter().find(|case| case.contains("reboot")).unwrap();
     let test = lab.sandbox.start(&["provider", "test", "bare", "--yes", "--only", case]);
-    assert_says(&test.wait_within(std::time::Duration::from_mins(15)).exits(1), "it still runs");
-    lab.down();
+    assert_lines(&test.wait_within(std::time::Duration::from_mins(15)).exits(1), "it still runs");
+    down(&lab);
 }

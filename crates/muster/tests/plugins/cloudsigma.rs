@@ -8,11 +8,12 @@ use std::time::Duration;
 use muster_provider::Documents;
 use muster_provider::contract::{self, Fixture, Outcome};
 use muster_provider_plugin::Connection;
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{Certificate, Network, PATIENCE, Running, figure, require_networks, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{PLUGINS, assert_says, context, factory, no_access, request, sandbox_with, write_program};
+use crate::{PLUGINS, context, factory, no_access, request, sandbox_with, write_program};
 
 const LIBRARY_DRIVE: &str = "11111111-2222-3333-4444-555555555555";
 const LOGIN: &str = "CLOUDSIGMA_USERNAME=me@example.org CLOUDSIGMA_PASSWORD=hush";
@@ -106,7 +107,7 @@ fn a_file_of_occopus_gets_the_server_of_its_resource_section() {
     });
     assert_eq!((&created["cpu"], &created["pubkeys"]), (&json!(1500), &json!(["key"])));
     up.kill();
-    assert_says(&sandbox.muster(&["down", "greeting", "--yes"]).success(), "nothing is left");
+    assert_lines(&sandbox.muster(&["down", "greeting", "--yes"]).success(), "nothing is left");
     server.assert_nothing_left();
 }
 
@@ -121,7 +122,7 @@ fn provider_test_reports_passed_and_skipped_cases() {
     };
     let cases = test(&server.settings()).success().json()["cases"].take();
     assert_eq!((&cases[0]["result"], &cases[1]["result"]), (&json!("skipped"), &json!("passed")), "{cases}");
-    assert_says(&test(&server.settings().replace("11111111", "99999999")), "has no drive");
+    assert_lines(&test(&server.settings().replace("11111111", "99999999")), "has no drive");
     server.assert_nothing_left();
 }
 

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use muster_testkit::guide::assert_lines;
 use muster_testkit::{PATIENCE, Sandbox, wait_for};
 use tempfile::TempDir;
 
-use crate::{assert_says, sandbox_with, write_program};
+use crate::{sandbox_with, write_program};
 
 const DESCRIBE: &str = r#"[ "$1" != describe ] || exec echo '{"protocol": 1, "visible_within_s": 0}'"#;
 const SWEEP: [&str; 6] = ["state", "sweep", "--provider", "odd", "--dry-run", "--settings"];
@@ -31,7 +32,7 @@ fn only_a_valid_answer_counts_as_an_empty_list() {
         sandbox.muster(&sweep("{}"))
     };
     let empty = r#"echo '{"account": "a", "machines": []}'"#;
-    assert_says(&answer(empty).success(), "Nothing to remove.");
+    assert_lines(&answer(empty).success(), "Nothing to remove.");
     let fails_afterwards = format!("{empty}; exit 3");
     for (script, expected) in [
         ("true", "muster-provider-odd is invalid"),
@@ -46,14 +47,14 @@ fn only_a_valid_answer_counts_as_an_empty_list() {
     ] {
         let failed = answer(script);
         assert!(failed.code != 0 && !failed.stderr.contains("Nothing to remove"), "{failed}");
-        assert_says(&failed, expected);
+        assert_lines(&failed, expected);
     }
 }
 
 #[test]
 fn another_version_of_the_protocol_is_refused() {
     let (_folder, sandbox) = plugin(r#"echo '{"protocol": 2}'"#);
-    assert_says(&sandbox.muster(&sweep("{}")), "uses version 2 of the protocol");
+    assert_lines(&sandbox.muster(&sweep("{}")), "uses version 2 of the protocol");
 }
 
 #[test]
@@ -67,7 +68,7 @@ fn a_plugin_that_hangs_ends_with_its_children_at_the_limit_and_with_muster() {
     wait_for("the plug-in", PATIENCE, || folder.path().join("started").exists().then_some(()));
     running.kill();
     assert_ended();
-    assert_says(&sandbox.muster(&sweep("{ timeout: 1s }")), "muster-provider-odd has not answered within 1s");
+    assert_lines(&sandbox.muster(&sweep("{ timeout: 1s }")), "muster-provider-odd has not answered within 1s");
     assert_ended();
 }
 
@@ -80,11 +81,11 @@ fn reading_a_file_and_an_unconfirmed_test_run_no_plugin() {
     );
     sandbox.muster(&["validate"]).success();
     sandbox.muster(&["file", "render"]).success();
-    assert_says(&sandbox.muster(&["provider", "test", "odd"]), "This creates real machines");
-    assert_says(&sandbox.muster(&["provider", "test", "ec2", "--yes"]).exits(64), "there is no plug-in `ec2`");
+    assert_lines(&sandbox.muster(&["provider", "test", "odd"]), "This creates real machines");
+    assert_lines(&sandbox.muster(&["provider", "test", "ec2", "--yes"]).exits(64), "there is no plug-in `ec2`");
     assert!(!folder.path().join("ran").exists());
     sandbox.write("cluster.yaml", "cluster: demo\nprovider: odd\nodd: { timeout: 1h }\ngroups: { web: }\n");
-    assert_says(&sandbox.muster(&["validate"]).exits(65), "at most 9m");
+    assert_lines(&sandbox.muster(&["validate"]).exits(65), "at most 9m");
 }
 
 #[test]
@@ -98,11 +99,11 @@ fn a_remote_operator_cannot_send_the_credentials_of_the_controller_elsewhere() {
     let with = |file: &Path| {
         sandbox.muster(&sweep(&format!("{{ auth_data: {{ match: {{ type: odd }}, file: '{}' }} }}", file.display())))
     };
-    assert_says(&with(&private), "names a file of the controller's machine");
-    assert_says(&with(&sent), "only the controller's owner");
+    assert_lines(&with(&private), "names a file of the controller's machine");
+    assert_lines(&with(&sent), "only the controller's owner");
     let with_default = sandbox.with_variable("OCCOPUS_AUTH_DATA_PATH", private.display().to_string());
     let refused = with_default.muster(&sweep("{ endpoint: elsewhere, auth_data: { match: { type: odd } } }"));
-    assert_says(&refused, "only the controller's owner");
+    assert_lines(&refused, "only the controller's owner");
     assert!(!folder.path().join("seen").exists());
 }
 
@@ -111,7 +112,7 @@ fn settings_that_name_secrets_are_refused_without_a_cluster_file() {
     let (folder, sandbox) = plugin("touch called");
     let settings = "{ credentials: { password: cloud } }";
     for words in [sweep(settings), vec!["provider", "test", "odd", "--yes", "--settings", settings]] {
-        assert_says(&sandbox.muster(&words).exits(64), "names the secret `cloud`");
+        assert_lines(&sandbox.muster(&words).exits(64), "names the secret `cloud`");
     }
     assert!(!folder.path().join("called").exists());
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use muster_cloud::{Access, Listing, NoAccess};
 use muster_provider::{Credentials, Documents, ImageContent, ImageContext, MachineRequest, OpenContext, Size, Tags};
 use muster_provider_plugin::{Plugin, PluginFactory};
-use muster_testkit::{Output, Sandbox, program};
+use muster_testkit::{Sandbox, program};
 use muster_types::{ClientToken, NodeName, Redacted};
 
 const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins");
@@ -67,9 +67,4 @@ fn request(number: usize) -> MachineRequest {
         shared_folders: BTreeSet::new(),
         host_folders: Vec::new(),
     }
-}
-
-#[track_caller]
-fn assert_says(output: &Output, lines: &str) {
-    assert_eq!(muster_testkit::guide::missing(lines, output), None, "{output}");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, guide, program, require_nodes, wait_for};
+use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, assert_says, guide, program, require_nodes, wait_for};
 
 const LIMIT: Duration = Duration::from_mins(45);
 
@@ -16,11 +16,6 @@ pub(crate) fn running(file: &str) -> Sandbox {
 
 pub(crate) fn shell(sandbox: &Sandbox, commands: &str) -> Output {
     guide::shell(sandbox, commands).wait_within(LIMIT)
-}
-
-#[track_caller]
-pub(crate) fn assert_says(output: &Output, text: &str) {
-    assert!(output.stdout.contains(text) || output.stderr.contains(text), "`{text}` is missing: {output}");
 }
 
 fn on(sandbox: &Sandbox, nodes: &str, script: &str) -> String {

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use muster_testkit::kubernetes::{require_micromamba, with_programs};
 use muster_testkit::storage::unpacked;
-use muster_testkit::{Sandbox, figure, free_port, guide, program, require_nodes};
+use muster_testkit::{Sandbox, assert_says, figure, free_port, guide, program, require_nodes};
 
-use crate::administration::assert_says;
 use crate::site::run_script;
 
 const LIMIT: Duration = Duration::from_hours(1);

@@ -2,10 +2,10 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use muster_testkit::{Sandbox, program};
+use muster_testkit::{Sandbox, assert_says, program};
 use serde_json::json;
 
-use crate::administration::{assert_says, running, shell};
+use crate::administration::{running, shell};
 
 /// The packages are those of the browser test, which saves an image.
 const FILE: &str = r#"cluster: lab

@@ -1,9 +1,9 @@
 //! The proxy, monitoring and Galaxy, alone and in `examples/site.yaml`, and the ports that plans name.
 
-use muster_testkit::{Qemu, Sandbox, guide, program, require_nodes};
+use muster_testkit::{Qemu, Sandbox, assert_says, guide, program, require_nodes};
 use serde_json::json;
 
-use super::administration::{assert_says, shell};
+use super::administration::shell;
 
 const MONITOR: &str = "cluster: lab\ngossip: { metrics_port: 9400 }\nvars: { VARS }\ngroups:\n  \
                        monitor: { recipe: [RECIPES], image: debian-12 }\n  front: { recipe: proxy/server, image: debian-12 }\n";

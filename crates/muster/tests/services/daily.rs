@@ -1,6 +1,8 @@
 //! Checks, maintenance, updates, copies, kills, logs and secrets.
 
-use crate::{Lab, assert_says};
+use muster_testkit::assert_says;
+
+use crate::Lab;
 
 /// Answers with the status in `/shared/status`.
 const SERVER: &str = r#"use IO::Socket; $server = IO::Socket::INET->new(LocalPort => 8000, Listen => 8, ReuseAddr => 1) or die;

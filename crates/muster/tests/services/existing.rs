@@ -1,9 +1,10 @@
 //! Services leave alone what belongs to others, and leave nothing of their own behind.
 
+use muster_testkit::assert_says;
 use muster_testkit::services::NodeProcesses;
 
+use crate::Lab;
 use crate::partial::RESOURCE;
-use crate::{Lab, assert_says};
 
 #[test]
 fn an_address_that_is_in_use_is_refused() {

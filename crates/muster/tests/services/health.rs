@@ -5,11 +5,11 @@ use std::sync::mpsc;
 use axum::http::StatusCode;
 use axum::{Json, Router, routing};
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, wait_for};
+use muster_testkit::{PATIENCE, assert_says, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 const WIKI: &str = "healing: false
 services:

@@ -1,9 +1,10 @@
 //! Moves, drains, updates and removes services, and replaces their voters.
 
+use muster_testkit::assert_says;
 use muster_testkit::services::NodeProcesses;
 use nix::sys::signal::Signal;
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 /// Succeeds if something listens on port 7378.
 const LISTENS: &str = "grep -q ':1CD2 00000000:0000 0A' /proc/net/tcp";

@@ -1,8 +1,8 @@
 //! Nodes that partly work: a closed port, a dead link, a full disk. Also power fencing.
 
-use muster_testkit::{PATIENCE, wait_for};
+use muster_testkit::{PATIENCE, assert_says, wait_for};
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 pub(crate) const RESOURCE: &str = r#"#!/bin/sh
 state=/run/${OCF_RESKEY_state:-$OCF_RESOURCE_INSTANCE}

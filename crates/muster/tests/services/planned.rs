@@ -1,8 +1,8 @@
 //! Planned work stops services in an orderly way, in the right order, and only where it has to.
 
-use muster_testkit::{PATIENCE, wait_for};
+use muster_testkit::{PATIENCE, assert_says, wait_for};
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 const STACK: &str = "services:
   store: { command: [perl, /shared/app, store, '0'], check: { command: test -e /run/store, interval: 200ms } }

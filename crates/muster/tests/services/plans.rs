@@ -3,39 +3,38 @@
 use std::collections::BTreeMap;
 
 use muster_cloud_sim::dice::Dice;
+use muster_testkit::assert_says;
 use serde_json::Value;
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 /// Long, so that nothing moves on a busy machine.
 const FAILOVER: &str = "failover: { lease: 10s, voters: n-1 }";
 
-impl Lab {
-    fn describe_services(&self, services: &BTreeMap<&str, usize>, rest: &str) {
-        let service = |(name, version)| {
-            format!("{name}: {{ nodes: n-1, watch: 0s, command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}")
-        };
-        let services: Vec<String> = services.iter().map(service).collect();
-        self.describe("count: 1..2", &format!("{FAILOVER}\nservices: {{ {} }}\n{rest}", services.join(", ")));
-    }
+fn describe_services(lab: &Lab, services: &BTreeMap<&str, usize>, rest: &str) {
+    let service = |(name, version)| {
+        format!("{name}: {{ nodes: n-1, watch: 0s, command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}")
+    };
+    let services: Vec<String> = services.iter().map(service).collect();
+    lab.describe("count: 1..2", &format!("{FAILOVER}\nservices: {{ {} }}\n{rest}", services.join(", ")));
+}
 
-    /// Each service with the token of its current start.
-    fn starts(&self) -> BTreeMap<String, Value> {
-        let listed = self.muster("service ls --json").json();
-        let services = listed["services"].as_array().unwrap().iter();
-        services.map(|service| (service["name"].as_str().unwrap().to_owned(), service["fence"].clone())).collect()
-    }
+/// Each service with the token of its current start.
+fn service_starts(lab: &Lab) -> BTreeMap<String, Value> {
+    let listed = lab.muster("service ls --json").json();
+    let services = listed["services"].as_array().unwrap().iter();
+    services.map(|service| (service["name"].as_str().unwrap().to_owned(), service["fence"].clone())).collect()
+}
 
-    fn end(&self) -> Option<String> {
-        self.muster("ls --json").json()["clusters"][0]["ends_at"].as_str().map(str::to_owned)
-    }
+fn end_of_cluster(lab: &Lab) -> Option<String> {
+    lab.muster("ls --json").json()["clusters"][0]["ends_at"].as_str().map(str::to_owned)
 }
 
 #[test]
 fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
     let (lab, dice) = (Lab::new(), Dice::new(7));
     let mut services = BTreeMap::from([("stable", 0), ("a", 0)]);
-    lab.describe_services(&services, "");
+    describe_services(&lab, &services, "");
     assert_says(&lab.muster("up").success(), "add voters: n-1, with leases of 10000 ms");
     let mut changes = 0;
     for step in 1..=12 {
@@ -45,11 +44,11 @@ fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
         } else {
             services.insert(name, step)
         };
-        lab.describe_services(&services, "");
+        describe_services(&lab, &services, "");
         let command = dice.pick(&["up", "up", "scale n=1", "scale n=2", "start", "node start n-1", "upgrade"]);
-        let before = lab.starts();
+        let before = service_starts(&lab);
         let output = lab.muster(&format!("{command} --yes")).success();
-        let after = lab.starts();
+        let after = service_starts(&lab);
         let applies_edits = command == "up" || command.starts_with("scale");
         for name in ["stable", "a", "b"] {
             let verb = match (before.get(name), after.get(name)) {
@@ -73,22 +72,22 @@ fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
 #[test]
 fn the_hash_covers_definitions_and_a_removal_needs_confirmation() {
     let lab = Lab::new();
-    lab.describe_services(&[("db", 1)].into(), "");
+    describe_services(&lab, &[("db", 1)].into(), "");
     lab.muster("up").success();
-    let before = lab.starts();
-    lab.describe_services(&[("db", 2)].into(), "");
+    let before = service_starts(&lab);
+    describe_services(&lab, &[("db", 2)].into(), "");
     let plan = lab.muster("plan --json --detailed-exitcode").exits(2).json();
     assert_eq!(plan["services"]["changes"][0], "update service db");
     assert_eq!(
         (&plan["changes"][0]["risk"]["interrupts_work"], &plan["consent"]["question"]),
         (&true.into(), &Value::Null)
     );
-    lab.describe_services(&[("db", 3)].into(), "");
+    describe_services(&lab, &[("db", 3)].into(), "");
     let approved = format!("up --yes --expect-plan {}", plan["hash"].as_str().unwrap());
     assert_says(&lab.muster(&approved).exits(1), "the plan has changed");
-    lab.describe_services(&BTreeMap::new(), "");
+    describe_services(&lab, &BTreeMap::new(), "");
     assert_says(&lab.muster("up").exits(64), "The plan above interrupts work");
-    assert_eq!(lab.starts(), before);
+    assert_eq!(service_starts(&lab), before);
 }
 
 #[test]
@@ -105,7 +104,7 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     lab.muster("up --provider local --expires 2h").success();
     for command in ["plan --detailed-exitcode", "up", "scale n=2"] {
         lab.muster(command).success();
-        assert!(lab.end().is_some(), "{command}");
+        assert!(end_of_cluster(&lab).is_some(), "{command}");
     }
     assert_says(&lab.muster("plan --provider file"), "nodes of `qemu`");
     // As commit 9ac127e has recorded the option.
@@ -114,7 +113,7 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     lab.muster("plan --detailed-exitcode").success();
     lab.muster("up --expires 2h").success();
     lab.muster("extend 7d").success();
-    let extended = lab.end();
+    let extended = end_of_cluster(&lab);
     describe("new", "expires: 1h\nhealing: false");
     lab.sandbox.write("word", "a-longer-word");
     assert_says(&lab.muster("up").exits(64), "the secret `word` has a new value");
@@ -124,9 +123,9 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     assert_eq!(lab.shell("n-1", "cat /etc/text").success().stdout.trim(), "old 10");
     assert_says(&lab.muster("scale n=1 --yes").success(), "healing is switched off");
     assert_says(&lab.muster("up").exits(64), "update expiry: the cluster is removed in 1h (loses data)");
-    assert_eq!(lab.end(), extended);
+    assert_eq!(end_of_cluster(&lab), extended);
     lab.muster("up --yes").success();
-    assert!(lab.end() < extended);
+    assert!(end_of_cluster(&lab) < extended);
     lab.muster("plan --saved --detailed-exitcode").success();
 }
 

@@ -31,52 +31,49 @@ fn servers(data: &Path) -> usize {
     found.iter().filter_map(|process| fs_err::read_link(process.join("ns/net")).ok()).collect::<BTreeSet<_>>().len()
 }
 
-impl Lab {
-    fn run(&self, line: &str) {
-        guide::shell(&self.sandbox, line).wait_within(LIMIT).success();
-    }
+fn run(lab: &Lab, line: &str) {
+    guide::shell(&lab.sandbox, line).wait_within(LIMIT).success();
+}
 
-    fn acknowledged(&self) -> usize {
-        self.shell("app-1", "wc -l </root/acknowledged").stdout.trim().parse().unwrap_or(0)
-    }
+fn acknowledged(lab: &Lab) -> usize {
+    lab.shell("app-1", "wc -l </root/acknowledged").stdout.trim().parse().unwrap_or(0)
+}
 
-    fn until_rows_are_committed(&self) {
-        let before = self.acknowledged();
-        wait_for("new rows", LIMIT, || (self.acknowledged() > before + 2).then_some(()));
-    }
+fn until_rows_are_committed(lab: &Lab) {
+    let before = acknowledged(lab);
+    wait_for("new rows", LIMIT, || (acknowledged(lab) > before + 2).then_some(()));
+}
 
-    fn crash_recoveries(&self) -> usize {
-        let found =
-            self.shell("@db", "grep -h 'automatic recovery in progress' /var/log/postgresql/*.log; test $? != 2");
-        found.success().stdout.matches("automatic recovery").count()
-    }
+fn crash_recoveries(lab: &Lab) -> usize {
+    let found = lab.shell("@db", "grep -h 'automatic recovery in progress' /var/log/postgresql/*.log; test $? != 2");
+    found.success().stdout.matches("automatic recovery").count()
+}
 
-    fn fail(&self, fault: &str) {
-        let (before, name) = (self.service("db"), self.node_of("db"));
-        let node = NodeProcesses::of(&self.sandbox, &name);
-        match fault {
-            "server" => _ = node.signal(Signal::SIGKILL, |_, words| words.contains("bin/postgres")),
-            "agent" => drop(self.shell(&name, "systemctl kill --signal=KILL --kill-who=main muster-agent")),
-            "power" => _ = node.signal(Signal::SIGKILL, |_, _| true),
-            "link" => _ = node.set_link("down"),
-            hook => self.filter(&name, &[hook]),
-        }
-        wait_for(&format!("a start after the fault `{fault}`"), LIMIT, || {
-            let now = self.service("db");
-            (now["state"] == "running" && now["fence"].as_u64() > before["fence"].as_u64()).then_some(())
-        });
-        self.until_rows_are_committed();
-        match fault {
-            "power" => self.run(&format!("muster node start {name}")),
-            "link" => _ = node.set_link("up"),
-            "input" | "output" => self.filter(&name, &[]),
-            _ => {}
-        }
-        wait_for("all voters", LIMIT, || {
-            let status = self.muster("service status --json").json();
-            status["warnings"].as_array()?.iter().all(|text| text.to_string().contains("was slow")).then_some(())
-        });
+fn cause_fault(lab: &Lab, fault: &str) {
+    let (before, name) = (lab.service("db"), lab.node_of("db"));
+    let node = NodeProcesses::of(&lab.sandbox, &name);
+    match fault {
+        "server" => _ = node.signal(Signal::SIGKILL, |_, words| words.contains("bin/postgres")),
+        "agent" => drop(lab.shell(&name, "systemctl kill --signal=KILL --kill-who=main muster-agent")),
+        "power" => _ = node.signal(Signal::SIGKILL, |_, _| true),
+        "link" => _ = node.set_link("down"),
+        hook => lab.filter(&name, &[hook]),
     }
+    wait_for(&format!("a start after the fault `{fault}`"), LIMIT, || {
+        let now = lab.service("db");
+        (now["state"] == "running" && now["fence"].as_u64() > before["fence"].as_u64()).then_some(())
+    });
+    until_rows_are_committed(lab);
+    match fault {
+        "power" => run(lab, &format!("muster node start {name}")),
+        "link" => _ = node.set_link("up"),
+        "input" | "output" => lab.filter(&name, &[]),
+        _ => {}
+    }
+    wait_for("all voters", LIMIT, || {
+        let status = lab.muster("service status --json").json();
+        status["warnings"].as_array()?.iter().all(|text| text.to_string().contains("was slow")).then_some(())
+    });
 }
 
 #[test]
@@ -95,7 +92,7 @@ fn no_row_is_lost_and_no_two_servers_run() {
     // The released program does not know the key `packages`.
     let setup = setup.replace("    packages:", "    cloud_init:\n      packages:");
     guide::run(&lab.sandbox, &setup);
-    lab.until_rows_are_committed();
+    until_rows_are_committed(&lab);
     let (data, (watching, ended)) =
         (lab.sandbox.work().join("storage/postgresql/15/main"), mpsc::sync_channel::<()>(0));
     let watcher = std::thread::spawn(move || {
@@ -105,22 +102,22 @@ fn no_row_is_lost_and_no_two_servers_run() {
         }
         samples
     });
-    let before = lab.crash_recoveries();
+    let before = crash_recoveries(&lab);
     install(program!(), &program);
     let old = lab.node_of("db");
-    lab.run("muster upgrade");
+    run(&lab, "muster upgrade");
     assert_ne!(lab.node_of("db"), old);
-    lab.until_rows_are_committed();
+    until_rows_are_committed(&lab);
     guide::run(&lab.sandbox, planned);
-    lab.until_rows_are_committed();
-    lab.run("muster stop; muster start");
-    lab.until_rows_are_committed();
-    assert_eq!(lab.crash_recoveries(), before, "{}", lab.muster("service logs db"));
+    until_rows_are_committed(&lab);
+    run(&lab, "muster stop; muster start");
+    until_rows_are_committed(&lab);
+    assert_eq!(crash_recoveries(&lab), before, "{}", lab.muster("service logs db"));
     let faults = count(6, 12);
     for fault in ["server", "agent", "input", "power", "output", "link"].into_iter().cycle().take(faults) {
-        lab.fail(fault);
+        cause_fault(&lab, fault);
     }
-    let recoveries = lab.crash_recoveries() - before;
+    let recoveries = crash_recoveries(&lab) - before;
     assert!(recoveries > 0, "the logs must show the failures");
     drop(watching);
     let samples = watcher.join().unwrap();
@@ -128,7 +125,7 @@ fn no_row_is_lost_and_no_two_servers_run() {
     figure("failures", faults);
     figure("crash-recoveries-after-failures", recoveries);
     figure("samples-with-at-most-one-server", samples.values().sum::<usize>());
-    figure("acknowledged-rows", lab.acknowledged());
+    figure("acknowledged-rows", acknowledged(&lab));
     guide::run(&lab.sandbox, verification);
 }
 

@@ -1,12 +1,13 @@
 //! Backdates the certificates of a cluster with a service, as if nobody had used it for months.
 
 use muster_pki::{Authority, Validity};
+use muster_testkit::assert_says;
 use muster_testkit::services::NodeProcesses;
 use muster_types::{SignedDuration, Timestamp};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 const RENEW: &str = "curl -fsSk --cert /shared/operator.pem https://127.0.0.1:7374/v1/renew";
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, assert_says, program, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
+use crate::Lab;
 use crate::partial::RESOURCE;
-use crate::{Lab, assert_says};
 
 #[test]
 fn a_reboot_by_systemd_waits_for_a_stop_that_takes_longer_than_the_lease() {

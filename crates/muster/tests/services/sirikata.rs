@@ -2,9 +2,7 @@
 
 use std::os::unix::process::CommandExt as _;
 
-use muster_testkit::{Running, Sandbox, SshHosts, program, stripped};
-
-use crate::assert_says;
+use muster_testkit::{Running, Sandbox, SshHosts, assert_says, program, stripped};
 
 #[test]
 fn an_adhoc_cluster_runs_services() {

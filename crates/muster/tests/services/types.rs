@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{Sandbox, program, require_nodes};
+use muster_testkit::{Sandbox, assert_says, program, require_nodes};
 
-use crate::{Lab, assert_says};
+use crate::Lab;
 
 const AGENT: &str = "#!/bin/sh
 case $1 in

@@ -2,9 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Running, Sandbox, program};
-
-use crate::production::assert_says;
+use muster_testkit::{Running, Sandbox, assert_says, program};
 
 const LIBRARY: &str = include_str!("../../../../recipes/slurm/limits/limits.sh");
 const SMALL: &str = include_str!("../../../../examples/slurm.yaml");
@@ -53,7 +51,7 @@ fn settings_that_would_do_harm_or_nothing_are_refused() {
         ("job_tmp: /tmp\n  extra_conf: Epilog=/bin/true", "needs Slurm's Epilog"),
     ] {
         sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &format!("vars:\n  {vars}\n")));
-        assert_says(&sandbox.muster(&["validate"]).exits(65), message);
+        assert_says(&sandbox.muster(&["validate"]).exits(65).unwrapped(), message);
     }
 }
 

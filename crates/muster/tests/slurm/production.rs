@@ -1,6 +1,6 @@
 //! The settings for production on sandbox nodes: resources, shared folders, users, health checks, and the loss of the head.
 
-use muster_testkit::{Output, PATIENCE, Sandbox, program, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, assert_says, program, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
 use crate::{COLD_TIMEOUT, new_sandbox, require_debian_nodes};
@@ -37,12 +37,6 @@ pub(super) fn with_directory(sandbox: Sandbox) -> (Sandbox, String) {
     (sandbox, DIRECTORY.replace("CERTIFICATE", &certificate.replace('\n', "\\n")))
 }
 
-#[track_caller]
-pub(super) fn assert_says(output: &Output, words: &str) {
-    let said = format!("{}{}", output.stdout, output.stderr).replace('│', "");
-    assert!(said.split_whitespace().collect::<Vec<_>>().join(" ").contains(words), "expected `{words}`: {output}");
-}
-
 #[test]
 fn the_example_is_valid_unless_only_a_cloud_knows_its_sizes() {
     let sandbox = Sandbox::new(program!());
@@ -50,7 +44,7 @@ fn the_example_is_valid_unless_only_a_cloud_knows_its_sizes() {
     sandbox.write("cluster.yaml", GROUP);
     sandbox.muster(&["validate"]).success();
     sandbox.write("cluster.yaml", &GROUP.replace("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large"));
-    assert_says(&sandbox.muster(&["validate"]).exits(65), "has to know the size");
+    assert_says(&sandbox.muster(&["validate"]).exits(65).unwrapped(), "has to know the size");
 }
 
 #[test]
@@ -67,18 +61,21 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     as_root(&sandbox, "compute-2", "mkdir /scratch; echo old > /scratch/result").success();
 
     let file = SMALL.replace("vars:\n", SETTINGS);
-    assert_says(&up(&sandbox, &file).exits(1), "/scratch has files on this node");
+    assert_says(&up(&sandbox, &file).exits(1).unwrapped(), "/scratch has files on this node");
     as_root(&sandbox, "compute-2", "grep old /scratch/result; rm /scratch/result").success();
-    assert_says(&up(&sandbox, &file).success(), "compute-1: /home/student is in use here");
+    assert_says(&up(&sandbox, &file).success().unwrapped(), "compute-1: /home/student is in use here");
     as_root(&sandbox, "compute-1", "touch /tmp/go; grep text /home/student/thesis").success();
     wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
     let status = sandbox.muster(&["status"]);
-    assert_says(&status, "compute-[1-2]: Slurm does not confine jobs");
-    assert_says(&status, "compute-1: these homes are not shared");
+    assert_says(&status.unwrapped(), "compute-[1-2]: Slurm does not confine jobs");
+    assert_says(&status.unwrapped(), "compute-1: these homes are not shared");
 
     let job = "srun -w compute-2 sh -ec 'mkdir own; echo shared > own/file; ! ls /home/tutor'; stat -c %U own/file";
     assert_eq!(as_student(&sandbox, "head-1", job).success().stdout, "student\n");
-    assert_says(&as_student(&sandbox, "head-1", "srun --mem=1G true"), "Memory specification can not be satisfied");
+    assert_says(
+        &as_student(&sandbox, "head-1", "srun --mem=1G true").unwrapped(),
+        "Memory specification can not be satisfied",
+    );
 
     as_root(&sandbox, "compute-2", "echo the disk is gone > /tmp/fault").success();
     wait_until_printed(&sandbox, "sinfo -hR -o '%N %E'", "compute-2 health check: the disk is gone");
@@ -110,7 +107,7 @@ fn research_jobs_outlast_the_removal_of_their_folder() {
         |settings: &str| plain.replace("vars:\n", &format!("vars:\n  shared: [{{ path: /srv/slurm }}]\n{settings}"));
     up(&sandbox, &with("  production: true\n  state_folder: /srv/slurm\n")).success();
     as_student(&sandbox, "head-1", "sbatch --hold --wrap true").success();
-    assert_says(&up(&sandbox, &plain).exits(1), "the jobs are in /srv/slurm");
+    assert_says(&up(&sandbox, &plain).exits(1).unwrapped(), "the jobs are in /srv/slurm");
     up(&sandbox, &with("  production: false\n")).success();
     wait_until_printed(&sandbox, "squeue -h -o %T", "PENDING");
 
@@ -184,7 +181,7 @@ fn research_jobs_and_accounting_are_restored_to_a_new_head() {
     wait_until_printed(&sandbox, "sacct -aXnP -j 1 -o state", "COMPLETED");
     let saved = as_root(&sandbox, "head-1", "slurm-state save > /tmp/saved; base64 /tmp/saved").success().stdout;
     let restore = format!("echo '{saved}' | base64 -d | slurm-state restore");
-    assert_says(&as_root(&sandbox, "head-1", &restore), "this cluster has jobs");
+    assert_says(&as_root(&sandbox, "head-1", &restore).unwrapped(), "this cluster has jobs");
     sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
     as_root(&sandbox, "head-1", &format!("{restore}; scontrol release 2")).success();
     wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
@@ -254,7 +251,7 @@ groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
     assert_eq!(as_root(&sandbox, "head-1", "systemctl show --value -p NRestarts slurmdbd").stdout, "0\n");
 
     let newer = file.replace("debian-12 }", "debian-12 }, newer: { recipe: slurm/compute, image: debian-13 }");
-    assert_says(&up(&sandbox, &newer).exits(1), "newer than the head's 22.05");
+    assert_says(&up(&sandbox, &newer).exits(1).unwrapped(), "newer than the head's 22.05");
 }
 
 #[test]
@@ -317,7 +314,7 @@ groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
 
     as_root(&sandbox, "head-1", "scontrol update partitionname=debug allowgroups=sudo").success();
     let run = up(&sandbox, &file.replace(", admin: true, max_jobs: 5", "")).success();
-    assert_says(&run, "AllowGroups=sudo of the partition debug was set by hand");
+    assert_says(&run.unwrapped(), "AllowGroups=sudo of the partition debug was set by hand");
     as_root(&sandbox, "head-1", "slurm-state restore-accounting < /root/saved").success();
     wait_until_printed(
         &sandbox,

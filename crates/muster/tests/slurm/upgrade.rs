@@ -1,9 +1,9 @@
 //! A cluster of the released program gets today's recipe while it still has the released agents.
 
-use muster_testkit::{PATIENCE, Sandbox, install_released, program, replace_program, stripped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, assert_says, install_released, program, replace_program, stripped, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
-use crate::production::{SSH, as_student, assert_says, up, with_directory};
+use crate::production::{SSH, as_student, up, with_directory};
 use crate::require_debian_nodes;
 
 /// What decides on log-ins. The update fails at these while they are mount points.
@@ -49,7 +49,7 @@ fn research_jobs_and_logins_outlast_the_upgrade_of_muster() {
     for edited in [&in_group, &with("")] {
         let refused = up(&sandbox, edited);
         assert_ne!(refused.code, 0, "{refused}");
-        assert_says(&refused, "need an agent of version 0.4");
+        assert_says(&refused.unwrapped(), "need an agent of version 0.4");
     }
 
     // Sandbox nodes get their new agents by a reboot, which waits for jobs.

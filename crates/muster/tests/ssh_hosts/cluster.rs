@@ -122,7 +122,7 @@ fn commands_take_the_names_of_hosts_and_groups() {
 #[test]
 fn a_first_file_has_the_roles_and_users_of_the_hosts() {
     let mut lab = Lab::new(3);
-    lab.sandbox = lab.sandbox.with_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
+    lab.sandbox.set_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
     let login = lab.muster("exec --hosts a1 -- id -un").success().stdout.split_whitespace().last().unwrap().to_owned();
     lab.hosts.run("a1", "useradd -u 4101 ann; useradd -u 4102 bob; useradd -u 4105 -e 2001-01-01 gone");
     lab.hosts.run("a2", "useradd -u 4101 ann; useradd -u 4103 bob; useradd -u 4104 -s /usr/sbin/nologin app");

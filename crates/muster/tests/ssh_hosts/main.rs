@@ -37,9 +37,4 @@ mod used;
 mod used_hosts;
 mod vm;
 
-use std::path::PathBuf;
-
-/// The program as it is sent to hosts: a debug build has most of its bytes for debuggers.
-fn program() -> PathBuf {
-    muster_testkit::stripped(muster_testkit::program!(), env!("CARGO_TARGET_TMPDIR"))
-}
+use muster_testkit::program_for_hosts as program;

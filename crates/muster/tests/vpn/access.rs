@@ -1,8 +1,8 @@
 //! Machines that the owner cannot reach, and people with wireguard-go.
 
-use muster_testkit::wait_for;
+use muster_testkit::{assert_says, wait_for};
 
-use crate::{Lab, PATIENCE, STATE, assert_says};
+use crate::{Lab, PATIENCE, STATE};
 
 const FILE: &str = "vpn: { hub: gate }
 groups:
@@ -18,7 +18,7 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     lab.describe(FILE);
     let first = lab.muster("up");
     assert_ne!(first.code, 0);
-    assert_says(&first, "muster vpn invite field-1");
+    assert_says(&first.unwrapped(), "muster vpn invite field-1");
 
     lab.muster("vpn invite field-1").success();
     lab.muster("vpn invite --cancel field-1 --json").success().json();
@@ -32,10 +32,10 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     lab.muster("up").success();
     lab.muster("plan --detailed-exitcode").success();
     assert_eq!(lab.muster("exec field-1 -- cat /etc/motd").success().stdout, "invited");
-    assert_says(&lab.muster("vpn invite field-1").exits(1), "has a machine that answers");
+    assert_says(&lab.muster("vpn invite field-1").exits(1).unwrapped(), "has a machine that answers");
     assert!(!lab.muster("logs").success().stdout.contains(&token[..60]));
     lab.describe(&FILE.replace("hub: gate", "hub: gate, port: 443"));
-    assert_says(&lab.muster("up --yes").exits(65), "would cut off field-1");
+    assert_says(&lab.muster("up --yes").exits(65).unwrapped(), "would cut off field-1");
     lab.describe(&FILE.replace("hub: gate", "hub: gate, endpoint: 'wrong.test'"));
     lab.muster("up --yes").success();
     let settings = lab.sites.run("b3", "cat /var/lib/muster/vpn/config.json");
@@ -44,7 +44,7 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     lab.muster("up --yes").success();
 
     use_profile(&lab);
-    assert_says(&second.wait().exits(1), "no hub has accepted the invitation");
+    assert_says(&second.wait().exits(1).unwrapped(), "no hub has accepted the invitation");
     assert_eq!(lab.sites.run("b4", &state), other_before);
 
     lab.muster("down --yes").success();
@@ -53,7 +53,7 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
 
 fn use_profile(lab: &Lab) {
     let profile = lab.muster("vpn peer add Alice").success().stdout;
-    assert_says(&lab.muster("vpn peer add alice").exits(1), "has a profile already");
+    assert_says(&lab.muster("vpn peer add alice").exits(1).unwrapped(), "has a profile already");
     let write = format!("umask 077; echo '{profile}' >/run/lab.conf");
     lab.sites.run(LAPTOP, &format!("{write}; wg-quick up /run/lab.conf >/run/log 2>&1 || {{ cat /run/log; exit 1; }}"));
     let [hub, node] = ["gate-1", "field-1"].map(|node| lab.address(node));

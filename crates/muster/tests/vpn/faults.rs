@@ -1,9 +1,9 @@
 //! Faults of hubs, sites and processes, with a service that fails over between sites.
 
-use muster_testkit::{figure, wait_for};
+use muster_testkit::{assert_says, figure, wait_for};
 
 use crate::sites::copy_across_sites;
-use crate::{Lab, PATIENCE, STATE, assert_says, condition};
+use crate::{Lab, PATIENCE, STATE, condition};
 
 const HOSTS: [&str; 6] = ["hub1", "hub2", "a1", "a2", "b1", "b2"];
 const FILE: &str = "vpn: { hub: gate }
@@ -80,7 +80,7 @@ fn an_invited_node_is_upgraded_follows_the_name_of_its_hub_and_is_invited_again(
     lab.describe(&format!("{file}\n  field: {{ provider: invited, count: 1 }}"));
     join();
     lab.muster("upgrade --yes").success();
-    assert_says(&lab.muster("node replace gate-1 --yes").exits(65), "would cut off field-1");
+    assert_says(&lab.muster("node replace gate-1 --yes").exits(65).unwrapped(), "would cut off field-1");
 
     let block = "nft add rule ip router narrow ip daddr 203.0.113.11 drop";
     lab.sites

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use muster_testkit::{Qemu, Sandbox, program, require_nodes, wait_for};
+use muster_testkit::{Qemu, Sandbox, assert_says, program, require_nodes, wait_for};
 use serde_json::{Value, json};
 
-use crate::{PATIENCE, assert_says, condition, muster, tunnel};
+use crate::{PATIENCE, condition, muster, tunnel};
 
 const GROUPS: &str = "cluster: lab
 groups:
@@ -27,9 +27,9 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
     let own = apply("");
     sh("web-2", "ip link add muster0 type bridge");
     sandbox.write("cluster.yaml", &format!("{GROUPS}vpn: {{ hub: gate }}"));
-    assert_says(&muster(&sandbox, "plan").success(), "it gets an address in the VPN");
-    assert_says(&muster(&sandbox, "up --yes").exits(1), "muster0 exists, and Muster has not created it");
-    assert_says(&muster(&sandbox, "gossip members").success(), &format!("{own}:7376"));
+    assert_says(&muster(&sandbox, "plan").success().unwrapped(), "it gets an address in the VPN");
+    assert_says(&muster(&sandbox, "up --yes").exits(1).unwrapped(), "muster0 exists, and Muster has not created it");
+    assert_says(&muster(&sandbox, "gossip members").success().unwrapped(), &format!("{own}:7376"));
     sh("web-2", "ip -d link show muster0 | grep -q bridge; ip link delete muster0");
 
     // Each change raises the incarnation of the member, which the one with the new address has to exceed.
@@ -68,7 +68,7 @@ fn mistakes_in_the_section_are_named() {
         ("  field: { provider: invited }", "reached through a hub"),
     ] {
         sandbox.write("cluster.yaml", &format!("{GROUPS}{rest}\n"));
-        assert_says(&muster(&sandbox, "validate").exits(65), expected);
+        assert_says(&muster(&sandbox, "validate").exits(65).unwrapped(), expected);
     }
 }
 

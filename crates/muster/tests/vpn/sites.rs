@@ -1,9 +1,9 @@
 //! Nodes of two sites behind NAT, with equal inner addresses.
 
-use muster_testkit::{count, wait_for};
+use muster_testkit::{assert_says, count, wait_for};
 use serde_json::json;
 
-use crate::{Lab, PATIENCE, STATE, assert_says, condition};
+use crate::{Lab, PATIENCE, STATE, condition};
 
 const HOSTS: [&str; 4] = ["hub1", "a1", "a2", "b1"];
 const GROUPS: &str = "groups:
@@ -18,7 +18,7 @@ fn sites_behind_nat_work_together_and_nothing_remains() {
     let lab = Lab::new(&HOSTS);
     let before = HOSTS.map(|host| lab.sites.run(host, STATE));
     lab.describe(&format!("vpn: {{ hub: gate, range: 192.168.0.0/22 }}\n{GROUPS}"));
-    assert_says(&lab.muster("plan").exits(65), "overlaps 192.168.1.0/24, which a-1 uses");
+    assert_says(&lab.muster("plan").exits(65).unwrapped(), "overlaps 192.168.1.0/24, which a-1 uses");
 
     lab.describe(&format!("vpn: {{ hub: gate }}\n{GROUPS}"));
     lab.sites.narrow("b", 1400);
@@ -32,7 +32,7 @@ fn sites_behind_nat_work_together_and_nothing_remains() {
     assert_eq!((&tunnel["hub"], &tunnel["direct"]), (&json!("gate-1"), &json!([])), "{tunnel}");
     assert!(tunnel["public_address"].as_str().unwrap().starts_with("203.0.113.2:"), "{tunnel}");
     let fingerprint = lab.sites.run("b1", "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub | cut -d' ' -f2");
-    assert_says(&lab.muster("vpn status").success(), &format!("{} through gate-1", fingerprint.trim()));
+    assert_says(&lab.muster("vpn status").success().unwrapped(), &format!("{} through gate-1", fingerprint.trim()));
     copy_across_sites(&lab, count(5, 100));
 
     // The owner's `ssh` knows only the old address.

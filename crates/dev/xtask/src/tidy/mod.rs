@@ -5,6 +5,7 @@ mod early_returns;
 mod links;
 mod manifests;
 mod releases;
+mod scenarios;
 mod shell_assertions;
 mod shell_syntax;
 mod sources;
@@ -34,6 +35,7 @@ pub(crate) fn check() -> Result<()> {
     complaints.extend(releases::complaints(&read_if(releases::is_checked)?));
     let pages = read("md")?;
     complaints.extend(links::complaints(&pages));
+    complaints.extend(scenarios::complaints(&pages, &sources));
     for files in [sources, pages, read("sh")?, read_if(|path| path.ends_with("recipe.yaml"))?] {
         complaints.extend(shell_assertions::complaints(&files)?);
     }

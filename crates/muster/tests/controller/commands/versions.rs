@@ -1,6 +1,6 @@
 //! The history of a cluster, rollbacks, and checkouts that lack a colleague's version.
 
-use muster_testkit::{Output, Running, Sandbox, require_nodes};
+use muster_testkit::{Output, Running, Sandbox, assert_says, require_nodes};
 
 use crate::new_sandbox;
 
@@ -40,11 +40,6 @@ fn results(sandbox: &Sandbox) -> Vec<String> {
     let history = run(sandbox, "history --json").success().json();
     let versions = history["versions"].as_array().unwrap().iter().rev();
     versions.map(|version| version["result"].as_str().unwrap().to_owned()).collect()
-}
-
-#[track_caller]
-fn assert_says(output: &Output, text: &str) {
-    assert!(output.stdout.contains(text) || output.stderr.contains(text), "no `{text}` in {output}");
 }
 
 #[test]

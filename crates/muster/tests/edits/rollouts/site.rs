@@ -9,7 +9,7 @@ use std::time::Duration;
 use muster_testkit::{Output, PATIENCE};
 use serde_json::{Value, json};
 
-use crate::lab::{self, Lab};
+use crate::lab::{self, Subject};
 use crate::model::merge;
 use crate::sequence::Sequence;
 use crate::snapshot::{Difference, Machine, Snapshot};
@@ -17,14 +17,14 @@ use crate::snapshot::{Difference, Machine, Snapshot};
 const REQUEST_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Site {
-    pub(super) lab: Lab,
+    pub(super) lab: Subject,
     count: usize,
     first: Snapshot,
 }
 
 impl Site {
     pub(super) fn new(count: usize) -> Self {
-        let mut site = Self { lab: Lab::new(&Sequence::parse("sandbox: up")), count, first: Snapshot::default() };
+        let mut site = Self { lab: Subject::new(&Sequence::parse("sandbox: up")), count, first: Snapshot::default() };
         site.up(json!({})).success();
         site.first = site.lab.snapshot();
         site

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use muster_testkit::{Output, PATIENCE, wait_for};
 
-use crate::lab::Lab;
+use crate::lab::Subject;
 use crate::laws::{Law, Violation, items};
 use crate::model::{self, Settings};
 use crate::sequence::{Action, Sequence, Step};
@@ -29,7 +29,7 @@ const CONTROLLER_PASS: Duration = Duration::from_secs(20);
 
 struct Trial<'a> {
     sequence: &'a Sequence,
-    lab: Lab,
+    lab: Subject,
     violations: &'a mut Vec<Violation>,
     /// The number of steps that have begun.
     steps: usize,
@@ -59,7 +59,7 @@ struct Trial<'a> {
 }
 
 pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
-    let lab = Lab::new(sequence);
+    let lab = Subject::new(sequence);
     let mut violations = Vec::new();
     let trial = Trial {
         sequence,
@@ -115,7 +115,7 @@ impl Trial<'_> {
             Action::Reboot => self.expect_no_change(|lab| lab.reboot(FIRST)),
             Action::Backup => self.lab.backup(),
             Action::Restore => {
-                self.expect_no_change(Lab::restore);
+                self.expect_no_change(Subject::restore);
                 self.versions.clear();
                 self.is_converged = false;
                 if self.sequence.controller && !self.ended_access.is_empty() {
@@ -151,7 +151,7 @@ impl Trial<'_> {
     }
 
     /// Runs a command that has no plan. A node that is not converged may fail it, or go on with its configuration.
-    fn expect_no_change(&mut self, command: impl FnOnce(&mut Lab) -> Output) {
+    fn expect_no_change(&mut self, command: impl FnOnce(&mut Subject) -> Output) {
         let before = self.lab.snapshot();
         let status = self.lab.muster("status --json").any_json();
         let output = command(&mut self.lab);
@@ -238,7 +238,7 @@ impl Trial<'_> {
     /// The snapshot of another cluster that has had only the current file.
     fn fresh_snapshot(&mut self) -> Snapshot {
         if !self.fresh.contains_key(&self.settings) {
-            let mut lab = Lab::new(self.sequence);
+            let mut lab = Subject::new(self.sequence);
             lab.write_file(&self.settings, None);
             lab.up("").success();
             let snapshot = lab.with_probes(settled_snapshot(&lab, &self.settings));
@@ -249,7 +249,7 @@ impl Trial<'_> {
     }
 
     /// Reports the differences that last. Known and reported ones are not waited for, which would only cost time.
-    fn expect_none(&mut self, law: Law, find: impl Fn(&Lab) -> Vec<Difference>) {
+    fn expect_none(&mut self, law: Law, find: impl Fn(&Subject) -> Vec<Difference>) {
         let start = Instant::now();
         let differences = wait_for("effects that lag", PATIENCE, || {
             let mut differences = find(&self.lab);
@@ -324,7 +324,7 @@ impl Trial<'_> {
 }
 
 /// Takes a snapshot when the first node has what the file must show, or when the time for that is over.
-fn settled_snapshot(lab: &Lab, settings: &Settings) -> Snapshot {
+fn settled_snapshot(lab: &Subject, settings: &Settings) -> Snapshot {
     const WORKER: &str = "process muster worker";
     let start = Instant::now();
     wait_for("the effects of the file", PATIENCE, || {

@@ -11,7 +11,7 @@ mod urgent_fixes;
 
 use std::process::Command;
 
-use muster_testkit::{Output, Running, wait_for};
+use muster_testkit::{Running, wait_for};
 
 use crate::lab::{Lab, PATIENCE};
 
@@ -20,35 +20,22 @@ const VENDOR: &str = "/run/repository/vendor";
 const REPOSITORY: &str =
     "repositories: { vendor: { source: 'file:/run/repository/vendor ./', key: key.asc, packages: [engine] } }";
 
-impl Lab {
-    /// Writes a recipe with these files, each by its path on the node.
-    fn recipe(&self, name: &str, keys: &str, files: &[(&str, &str)]) {
-        let mut entries = Vec::new();
-        for (number, (path, content)) in files.iter().enumerate() {
-            self.sandbox.write(&format!("recipes/{name}/file-{number}"), content);
-            entries.push(format!("'{path}': {{ source: file-{number} }}"));
-        }
-        let text = format!("name: {name}\ndescription: A test.\nfiles: {{ {} }}\n{keys}\n", entries.join(", "));
-        self.sandbox.write(&format!("recipes/{name}/recipe.yaml"), &text);
-    }
-
-    /// Runs `up` with these keys for the group of the host `a1`.
-    fn up_with(&self, keys: &str) -> Output {
-        self.describe_used(&format!("hosts: [a1], {keys}"));
-        self.muster("up --yes")
-    }
-
-    /// The words that a script prints on `a1`, whatever its exit code.
-    fn ask(&self, script: &str) -> String {
-        self.hosts.run("a1", &format!("set +e; {script}; true")).split_whitespace().collect::<Vec<_>>().join(" ")
-    }
-
+trait Software {
     /// nginx closes its ports a moment after its reload has returned.
+    fn wait_for_sites(&self, ports: &str);
+
+    /// Publishes the files of `vendor.sh`, and gives their key to the recipe `tools`.
+    fn publish_software(&self);
+
+    /// The keys of a recipe with this version of the archive and of the Python package.
+    fn software(&self, version: u8) -> String;
+}
+
+impl Software for Lab {
     fn wait_for_sites(&self, ports: &str) {
         wait_for(ports, PATIENCE, || (self.ask("ss -Hltn | grep -o ':808.' | sort") == ports).then_some(()));
     }
 
-    /// Publishes the files of `vendor.sh`, and gives their key to the recipe `tools`.
     fn publish_software(&self) {
         let folder = self.hosts.repository().folder().join("vendor");
         fs_err::create_dir(&folder).unwrap();
@@ -58,7 +45,6 @@ impl Lab {
         self.sandbox.write("recipes/tools/key.asc", &fs_err::read_to_string(folder.join("key.asc")).unwrap());
     }
 
-    /// The keys of a recipe with this version of the archive and of the Python package.
     fn software(&self, version: u8) -> String {
         let sum = self.ask(&format!("cat {VENDOR}/app-{version}.sha256"));
         format!(

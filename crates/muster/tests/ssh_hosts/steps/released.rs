@@ -2,7 +2,7 @@
 
 use muster_testkit::{SshHosts, install_release, replace_program};
 
-use super::UNIT;
+use super::{Software, UNIT};
 use crate::lab::{Lab, TRACES, assert_says};
 
 const V0_3: &str = "ad2c402";

@@ -1,6 +1,6 @@
 //! Reloads that leave the file together with their files.
 
-use super::UNIT;
+use super::{Software, UNIT};
 use crate::lab::{Lab, assert_says};
 
 fn watched(path: &str, content: &str, command: &str) -> String {

@@ -2,7 +2,7 @@
 
 use muster_testkit::Package;
 
-use super::{REPOSITORY, VENDOR};
+use super::{REPOSITORY, Software, VENDOR};
 use crate::lab::{Lab, assert_says};
 
 const VERSIONS: &str = "/opt/app/bin/app; /opt/env/bin/python -m tool; dpkg-query -Wf '${db:Status-Status}' engine";

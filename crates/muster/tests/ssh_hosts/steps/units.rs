@@ -2,7 +2,7 @@
 
 use muster_testkit::Package;
 
-use super::UNIT;
+use super::{Software, UNIT};
 use crate::lab::{Lab, TRACES, assert_says};
 
 #[test]

@@ -42,7 +42,7 @@ fn hosts_are_examined_and_tested_only_if_they_are_named_and_free() {
 
 fn survives_restarts(recipe: &str, count: u8, packages: &[&str], unit: &str) {
     let mut lab = imitation(Imitation::Ubuntu2404, count, packages);
-    lab.sandbox = lab.sandbox.with_variable("MUSTER_SUDO_PASSWORD", lab.hosts.password().to_owned());
+    lab.sandbox.set_variable("MUSTER_SUDO_PASSWORD", lab.hosts.password().to_owned());
     lab.hosts.run("a1", DISK_FOR_NFS);
     let hosts = format!("n[1-{count}]");
     let test =

@@ -2,10 +2,10 @@
 
 use muster_testkit::wait_for;
 
-use super::lab::{Lab, MOVE, publish_report};
+use super::lab::{Institute, MOVE, publish_report};
 use crate::lab::{PATIENCE, assert_says};
 
-pub(super) type Event = (&'static str, fn(&mut Lab));
+pub(super) type Event = (&'static str, fn(&mut Institute));
 
 pub(super) const EVENTS: [Event; 10] = [
     ("a good edit", good_edit),
@@ -21,23 +21,23 @@ pub(super) const EVENTS: [Event; 10] = [
 ];
 
 /// Each edit of the page adds a word to its header.
-fn edit_page(lab: &mut Lab, word: &str) {
+fn edit_page(lab: &mut Institute, word: &str) {
     lab.edit("add_header Page ", &format!("add_header Page {word}-"));
     lab.types("muster up").success();
 }
 
-fn serves(lab: &Lab, host: &str, word: &str) -> bool {
+fn serves(lab: &Institute, host: &str, word: &str) -> bool {
     lab.site.hosts.host(host).console("curl -fsi http://127.0.0.1:8080").stdout.contains(word)
 }
 
-fn good_edit(lab: &mut Lab) {
+fn good_edit(lab: &mut Institute) {
     lab.edit("  users:\n", "  users:\n    - { name: cleo, uid: 2002 }\n");
     edit_page(lab, "edited");
     assert!(serves(lab, "a2", "edited") && serves(lab, "a3", "edited"));
     assert_eq!(lab.site.hosts.run("a1", "cd /home/cleo; runuser -u cleo -- srun --mem=50 id -un"), "cleo\n");
 }
 
-fn bad_edit(lab: &mut Lab) {
+fn bad_edit(lab: &mut Institute) {
     lab.edit("return 200", "return 502");
     let failed = lab.types("muster up");
     assert_ne!(failed.code, 0, "{failed}");
@@ -48,13 +48,13 @@ fn bad_edit(lab: &mut Lab) {
     lab.types("muster up").success();
 }
 
-fn new_host(lab: &mut Lab) {
+fn new_host(lab: &mut Institute) {
     lab.edit("[n2, n3]", "[n2, n3, n5]");
     lab.types("muster up").success();
     assert_says(&lab.users.ada.ssh("n1", "srun -N 3 --mem=50 hostname").success(), &["a5"]);
 }
 
-fn second_administrator(lab: &mut Lab) {
+fn second_administrator(lab: &mut Institute) {
     if lab.administrator().name == "bob" {
         return;
     }
@@ -70,7 +70,7 @@ fn second_administrator(lab: &mut Lab) {
     assert_says(&lab.types("muster history").success(), &["ann", "bob"]);
 }
 
-fn person_leaves(lab: &mut Lab) {
+fn person_leaves(lab: &mut Institute) {
     second_administrator(lab);
     lab.types(&format!("muster access end ann; {MOVE} --key-file ~/backup.key; muster access rotate")).success();
     // The controller's host is no node, so Bob closes her access there himself.
@@ -83,7 +83,7 @@ fn person_leaves(lab: &mut Lab) {
     }
 }
 
-fn package_updates(lab: &mut Lab) {
+fn package_updates(lab: &mut Institute) {
     publish_report(&lab.site.hosts, "2");
     lab.types("muster node update '*'").success();
     for host in ["a2", "a3"] {
@@ -92,7 +92,7 @@ fn package_updates(lab: &mut Lab) {
 }
 
 /// The controller's host has a battery. The compute nodes boot before the head, and nobody types a command.
-fn power_cut(lab: &mut Lab) {
+fn power_cut(lab: &mut Institute) {
     let hosts = ["a2", "a3", "a1"].map(|name| lab.site.hosts.host(name));
     // Files that have been on a host for weeks are on its disk.
     for host in &hosts {
@@ -111,7 +111,7 @@ fn power_cut(lab: &mut Lab) {
     lab.users.excuse_requests();
 }
 
-fn full_disk(lab: &mut Lab) {
+fn full_disk(lab: &mut Institute) {
     lab.notifies(&["compute-1", "full"], || lab.site.hosts.host("a2").fill("/var/tmp"));
     lab.users.excuse_unfinished_jobs();
     lab.users.assert_jobs_finish();
@@ -119,7 +119,7 @@ fn full_disk(lab: &mut Lab) {
 }
 
 /// Its jobs are not excused: Slurm runs them again.
-fn host_is_away(lab: &mut Lab) {
+fn host_is_away(lab: &mut Institute) {
     lab.site.hosts.run("a3", "sync --file-system /");
     lab.notifies(&["compute-2"], || lab.site.hosts.host("a3").cut_power());
     lab.types("muster node away n3 --reason 'new power supply'").success();
@@ -130,7 +130,7 @@ fn host_is_away(lab: &mut Lab) {
     wait_for("the missed edit", PATIENCE, || serves(lab, "a3", "meanwhile").then_some(()));
 }
 
-fn loss_of_the_head(lab: &mut Lab) {
+fn loss_of_the_head(lab: &mut Institute) {
     lab.types("muster data backups run").success();
     lab.notifies(&["head-1"], || lab.site.hosts.host("a1").cut_power());
     lab.users.excuse_unfinished_jobs();

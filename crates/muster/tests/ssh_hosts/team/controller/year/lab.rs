@@ -30,7 +30,7 @@ groups:
 pub(super) const MOVE: &str = "muster state move ssh://n4 --backup-to sftp://vault@n3/home/vault/muster";
 
 /// The fields are dropped in this order, so the hosts end last.
-pub(super) struct Lab {
+pub(super) struct Institute {
     pub(super) users: Users,
     /// The last one does the work.
     pub(super) administrators: Vec<Person>,
@@ -47,7 +47,7 @@ pub(super) fn publish_report(hosts: &SshHosts, version: &str) {
         .add("report", &Package { version, files: &[("/usr/bin/report", &program)], ..Package::default() });
 }
 
-impl Lab {
+impl Institute {
     pub(super) fn of_released_program() -> Self {
         let packages = [SLURM, "acl,curl,nginx-light,restic"];
         let site = Site::on(SshHosts::imitating(Imitation::Ubuntu2404, 5, &packages, &crate::program()), 5);

@@ -11,10 +11,10 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 use self::events::EVENTS;
-use self::lab::Lab;
+use self::lab::Institute;
 
 fn live_through(order: impl IntoIterator<Item = events::Event>) {
-    let mut lab = Lab::of_released_program();
+    let mut lab = Institute::of_released_program();
     lab.upgrade();
     lab.add_controller_and_backups();
     for (name, event) in order {

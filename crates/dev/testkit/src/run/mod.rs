@@ -1,5 +1,8 @@
 //! Runs the program: starts it, reads its output line by line, and ends it, with a time limit on every wait.
 
+pub(crate) mod says;
+mod schema;
+
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
@@ -13,7 +16,7 @@ use nix::unistd::Pid;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value;
 
-use crate::{PATIENCE, schema};
+use crate::PATIENCE;
 
 /// How long a file may stay open after the process that wrote to it has ended.
 const END_OF_FILE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,11 +75,16 @@ impl Output {
 
     #[track_caller]
     fn document(&self, text: &str, is_line: bool) -> Value {
-        let document = serde_json::from_str(text).unwrap_or_else(|error| panic!("not JSON ({error}): {self}"));
-        if let Some(complaint) = schema::complaint(&self.command, &document, is_line) {
-            panic!("{complaint}\n{self}");
+        match self.checked_document(text, is_line) {
+            Ok(document) => document,
+            Err(complaint) => panic!("{complaint}\n{self}"),
         }
-        document
+    }
+
+    /// Parses a text that the command has printed, or says why its schema does not allow it.
+    pub(crate) fn checked_document(&self, text: &str, is_line: bool) -> Result<Value, String> {
+        let document = serde_json::from_str(text).map_err(|error| format!("not JSON ({error})"))?;
+        schema::complaint(&self.command, &document, is_line).map_or(Ok(document), Err)
     }
 }
 

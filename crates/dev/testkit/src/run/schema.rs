@@ -23,7 +23,7 @@ struct Published {
 }
 
 /// Why a document is not valid output of this command; `is_line`: as a line of `--jsonl`.
-pub(crate) fn complaint(command: &str, document: &Value, is_line: bool) -> Option<String> {
+pub(super) fn complaint(command: &str, document: &Value, is_line: bool) -> Option<String> {
     static PUBLISHED: OnceLock<Published> = OnceLock::new();
     let published = PUBLISHED.get_or_init(Published::read);
     let Some(name) = published.name(command) else { return Some(format!("no schema is published: {FILE}")) };
