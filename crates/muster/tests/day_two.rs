@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox, program, require_nodes};
+use muster_testkit::{Output, Running, Sandbox, program, require_nodes, scenarios};
 use serde_json::Value;
 
 fn new_sandbox() -> Sandbox {
@@ -303,21 +303,10 @@ mod sweeping {
     }
 }
 
-#[test]
-fn a_forgotten_profile_is_named_before_its_nodes_are_removed() {
-    const WARNING: &str = "the last `up` of days had `--profile more`, and this plan does not";
-    require_nodes();
-    let sandbox = new_sandbox();
-    let file = "cluster: days\ngroups: { web: { count: 1 } }\nprofiles: { more: { groups: { web: { count: 2 } } } }\n";
-    sandbox.write("cluster.yaml", file);
-    sandbox.muster(&["up", "--profile", "more"]).success();
-    assert!(!sandbox.muster(&["plan", "--profile", "more"]).success().stderr.contains(WARNING));
-
-    assert!(sandbox.muster(&["plan", "--json"]).success().stderr.contains(WARNING));
-    assert!(sandbox.muster(&["up"]).exits(64).stderr.contains(WARNING));
-    let said = sandbox.muster(&["up", "--yes"]).success().stderr;
-    assert!(said.find(WARNING).unwrap() < said.find("web-2").unwrap(), "{said}");
-    assert!(!sandbox.muster(&["plan"]).success().stderr.contains(WARNING));
+scenarios! {
+    "day_two.scenarios.md":
+    a_forgotten_profile_is_named_before_its_nodes_are_removed,
+    two_nodes_cannot_get_the_same_name,
 }
 
 #[test]
@@ -362,19 +351,4 @@ fn a_renamed_group_keeps_its_machines_size_protection_and_service() {
     assert_eq!(status["nodes"][2]["group"], "db");
     assert_eq!(status["services"][0]["fence"], start);
     muster("down --yes").success();
-}
-
-#[test]
-fn two_nodes_cannot_get_the_same_name() {
-    let sandbox = new_sandbox();
-    for (groups, message) in [
-        ("a: {}, b: { node_prefix: A }", "would have the same names"),
-        ("a: { hosts: [{ address: x, node: b-1 }, { address: y, node: b-1 }] }", "two hosts have `node: b-1`"),
-        ("a: { hosts: [x, { address: y, node: b-1 }], spares: 1 }", "a spare cannot have `node`"),
-        ("a: { hosts: [{ address: x, node: b-01 }] }", "is not the name of a node"),
-    ] {
-        sandbox.write("cluster.yaml", &format!("cluster: names\ngroups: {{ {groups} }}\n"));
-        let output = sandbox.muster(&["validate"]).exits(65);
-        assert!(output.stderr.contains(message), "{output}");
-    }
 }

@@ -1,5 +1,7 @@
 //! Imports CAs that OpenSSL has made.
 
+use muster_testkit::scenarios;
+
 use crate::Lab;
 
 const SETTINGS: &str = "[ca]
@@ -17,6 +19,11 @@ policy = any
 [any]
 commonName = supplied
 ";
+
+scenarios! {
+    "import.scenarios.md":
+    an_intermediate_ca_sends_its_chain,
+}
 
 #[test]
 fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
@@ -49,21 +56,6 @@ fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
         for name in bob carol; do fails 2 revoked openssl verify -crl_check -CApath trust $name.pem; done
         says 'Key Compromise' openssl crl -in trust/old.crl -noout -text
         says 'is valid' muster ca verify old alice.pem"#,
-    );
-}
-
-#[test]
-fn an_intermediate_ca_sends_its_chain() {
-    Lab::new().run(
-        r"new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -nodes -keyout $1.key -out $1.pem -subj /CN=$1 -days 900 ${*:2}; }
-        new root
-        new below -CA root.pem -CAkey root.key
-        cat root.pem below.pem > chain.pem
-        openssl ec -in below.key -out traditional.key
-        says 'not known' muster ca import below --cert chain.pem --key traditional.key
-        muster ca issue below --host a.example --p12 --out a
-        says OK openssl verify -CAfile root.pem -untrusted a/cert.pem a/cert.pem
-        fails 65 'not that of a CA' muster ca import leaf --cert a/cert.pem --key a/key.pem",
     );
 }
 

@@ -1,6 +1,6 @@
 //! The key `certificates` on sandbox nodes.
 
-use muster_testkit::{PATIENCE, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, require_nodes, scenarios, wait_for};
 
 use crate::Lab;
 
@@ -43,6 +43,11 @@ fn cluster() -> Lab {
         muster plan --detailed-exitcode",
     );
     lab
+}
+
+scenarios! {
+    "nodes.scenarios.md":
+    mistakes_in_the_file_are_shown_at_their_place,
 }
 
 #[test]
@@ -139,23 +144,4 @@ fn an_expired_certificate_is_reported_and_renewed_by_up_and_by_the_controller() 
     let controller = lab.serve(&[]);
     wait_for("a renewal", PATIENCE, || (read() != renewed).then_some(()));
     controller.kill();
-}
-
-#[test]
-fn mistakes_in_the_file_are_shown_at_their_place() {
-    let lab = Lab::new();
-    for (entry, text) in [
-        ("{ path: /a }", "`ca`"),
-        ("{ ca: lab, path: a }", "absolute"),
-        ("{ ca: lab, path: /a, names: [a b] }", "host name"),
-        ("{ ca: lab, path: /a, lifetime: 900d }", "824d"),
-        ("{ ca: lab, path: /a, type: ssh, key: rsa }", "does not apply"),
-        ("{ ca: lab, path: /a, relaod: x }", "`reload`"),
-        ("{ ca: lab, path: /a }, other: { ca: lab, path: /a/ }", "same `path`"),
-    ] {
-        lab.sandbox
-            .write("cluster.yaml", &format!("cluster: a\ngroups:\n  web: {{ certificates: {{ www: {entry} }} }}\n"));
-        let refused = lab.sandbox.muster(&["validate"]).exits(65);
-        assert!(refused.stderr.contains(text) && refused.stderr.contains("cluster.yaml:3:"), "{refused}");
-    }
 }

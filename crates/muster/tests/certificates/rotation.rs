@@ -1,8 +1,13 @@
 //! New keys and renewed certificates for the CAs of clusters and of the controller.
 
-use muster_testkit::{PATIENCE, require_nodes};
+use muster_testkit::{PATIENCE, require_nodes, scenarios};
 
 use crate::Lab;
+
+scenarios! {
+    "rotation.scenarios.md":
+    a_replacement_also_ends_the_key_of_an_open_rotation,
+}
 
 #[test]
 fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
@@ -33,21 +38,6 @@ fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
         muster context trust far "$new"
         says web-2 muster --context far status
         muster down --yes"#,
-    );
-}
-
-#[test]
-fn a_replacement_also_ends_the_key_of_an_open_rotation() {
-    Lab::new().run(
-        "muster ca create lab
-        muster ca issue lab --user first --out first
-        muster ca rotate lab --overlap 0s
-        muster ca issue lab --user second --out second
-        fails 1 --replace muster ca rotate lab --overlap 0s
-        muster ca rotate lab --replace --yes
-        muster ca issue lab --user third --out third
-        for name in first second; do fails 2 issuer openssl verify -CAfile third/ca.pem $name/cert.pem; done
-        says OK openssl verify -CAfile third/ca.pem third/cert.pem",
     );
 }
 

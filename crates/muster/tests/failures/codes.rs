@@ -1,6 +1,6 @@
 //! The page of each message code: its example must cause exactly that message.
 
-use muster_testkit::{Sandbox, figure, program};
+use muster_testkit::{Sandbox, figure, program, scenarios};
 
 /// The files of an example: each follows a line with its name; the first one may be the cluster file.
 fn files(page: &str) -> Vec<(String, String)> {
@@ -16,6 +16,11 @@ fn files(page: &str) -> Vec<(String, String)> {
         }
     }
     files
+}
+
+scenarios! {
+    "codes.scenarios.md":
+    a_code_is_explained_with_an_example_and_a_remedy,
 }
 
 #[test]
@@ -42,20 +47,4 @@ fn each_example_causes_what_its_page_is_about() {
     }
     figure("examples-of-codes", tried);
     assert!(tried > 60, "only {tried} examples were found");
-}
-
-#[test]
-fn a_code_is_explained_with_an_example_and_a_remedy() {
-    let sandbox = Sandbox::new(program!());
-    let text = sandbox.muster(&["explain", "m0303"]).success().stdout;
-    for part in [
-        "M0303  Groups depend on each other in a cycle",
-        "Example",
-        "    groups:",
-        "What to do",
-        "Remove one of the dependencies",
-    ] {
-        assert!(text.contains(part), "{part}: {text}");
-    }
-    assert!(sandbox.muster(&["explain", "M9999"]).exits(64).stderr.contains("unknown code"));
 }

@@ -1,6 +1,6 @@
 //! Tests the expiry of clusters.
 
-use muster_testkit::{PATIENCE, Sandbox, Traces, program, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, Traces, program, require_nodes, scenarios, wait_for};
 
 fn new_sandbox() -> Sandbox {
     Sandbox::new(program!())
@@ -18,13 +18,9 @@ fn wait_for_the_end(sandbox: &Sandbox, before: &Traces) {
     assert!(clusters(sandbox).is_empty());
 }
 
-#[test]
-fn a_plan_gives_the_whole_lifetime() {
-    require_nodes();
-    let sandbox = new_sandbox();
-    sandbox.write("cluster.yaml", "cluster: brief\nexpires: 36h\nidle: 90m\ngroups: { web: }\n");
-    let plan = sandbox.muster(&["plan"]).success().stdout;
-    assert!(plan.contains("36 h after the last `muster up`, or when idle for 1 h 30 min."), "{plan}");
+scenarios! {
+    "ends.scenarios.md":
+    a_plan_gives_the_whole_lifetime,
 }
 
 /// Another container with the same state folder cannot see that the process has ended.

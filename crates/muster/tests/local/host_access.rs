@@ -7,7 +7,7 @@ use std::process::Command;
 
 use muster_testkit::{
     PATIENCE, Running, Sandbox, free_port, program, require_networks, require_nodes, require_nodes_as_plain_user,
-    wait_for,
+    scenarios, wait_for,
 };
 
 /// A web server on each node, which returns the node's name.
@@ -26,6 +26,11 @@ fn get_as_nobody(port: u16) -> String {
     let words = ["--reuid", "65534", "--regid", "65534", "--clear-groups", "curl", "-s"];
     let output = Command::new("setpriv").args(words).arg(format!("http://127.0.0.1:{port}/")).output().unwrap();
     String::from_utf8(output.stdout).unwrap()
+}
+
+scenarios! {
+    "host_access.scenarios.md":
+    another_network_is_refused_before_a_machine_is_replaced,
 }
 
 #[test]
@@ -182,25 +187,6 @@ fn within(network: &Running, command: &Command) -> Command {
         inside.current_dir(folder);
     }
     inside
-}
-
-#[test]
-fn another_network_is_refused_before_a_machine_is_replaced() {
-    require_nodes();
-    let sandbox = Sandbox::new(program!());
-    let up = |settings: &str| {
-        sandbox.write("cluster.yaml", &format!("cluster: net\nlocal: {{ {settings} }}\ngroups: {{ web: }}\n"));
-        sandbox.muster(&["up", "--yes"])
-    };
-    up("").success();
-    sandbox.muster(&["exec", "web-1", "--", "touch", "/root/kept"]).success();
-
-    for settings in ["subnet: 10.78.0.0/16", "uplink: true"] {
-        let refused = up(settings).exits(65);
-        assert!(refused.stderr.contains("the network of `local` cannot change"), "{refused}");
-    }
-    up("").success();
-    sandbox.muster(&["exec", "web-1", "--", "test", "-e", "/root/kept"]).success();
 }
 
 const UPLINK: &str = "cluster: out\nlocal: { uplink: true }\ngroups:\n  web: { count: 2 }\n";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_testkit::kubernetes::{require_micromamba, with_programs};
 use muster_testkit::storage::unpacked;
-use muster_testkit::{Sandbox, assert_says, figure, free_port, guide, program, require_nodes};
+use muster_testkit::{Sandbox, figure, free_port, guide, program, require_nodes, scenarios};
 
 use crate::site::run_script;
 
@@ -150,6 +150,11 @@ fn docker_pulls_through_the_mirror() {
     guide::shell(&sandbox, PULL).wait_within(LIMIT).success();
 }
 
+scenarios! {
+    "catalogue.scenarios.md":
+    notebooks_and_containers_are_refused_where_they_cannot_work,
+}
+
 #[test]
 #[ignore = "soak recipes"]
 fn a_shared_folder_a_registry_and_monitoring_work_together() {
@@ -163,32 +168,6 @@ fn a_shared_folder_a_registry_and_monitoring_work_together() {
 fn the_quick_recipes_that_no_other_test_uses_start() {
     require_nodes();
     run_script(&new_sandbox(), "starts");
-}
-
-#[test]
-fn notebooks_and_containers_are_refused_where_they_cannot_work() {
-    let sandbox = Sandbox::new(program!());
-    let validate = |vars: &str, head: &str, compute: &str| {
-        let group = |recipes: &str| format!("{{ recipe: [{recipes}], image: debian-12 }}");
-        let groups = format!("head: {}, some: {}, more: {}", group(head), group(compute), group("slurm/compute"));
-        sandbox.write("cluster.yaml", &format!("cluster: lab\nvars: {{ {vars} }}\ngroups: {{ {groups} }}\n"));
-        sandbox.muster(&["validate", "--json"])
-    };
-    let (hub, lab, containers) =
-        ("slurm/head, jupyterhub/hub", "slurm/compute, jupyterhub/compute", "slurm/compute, apptainer");
-    validate("notebook_partitions: [debug]", hub, lab).success();
-    validate("folder: /opt/apptainer", "slurm/head", containers).success();
-    for (vars, head, compute, cause) in [
-        ("", hub, lab, "notebooks would fail on the nodes of `more`"),
-        ("", hub, "slurm/compute", "no node can run notebooks"),
-        ("", "slurm/head", "jupyterhub/hub", "the hub submits jobs"),
-        ("notebook_partitions: [debug], certificate: /etc/site.pem", hub, lab, "belong together"),
-        ("", "slurm/head", containers, "has no package of Apptainer"),
-        ("folder: /opt/apptainer, package: apptainer", "slurm/head", containers, "only one source"),
-        ("folder: /usr/local", "slurm/head", containers, "works without this recipe"),
-    ] {
-        assert_says(&validate(vars, head, compute).exits(65), cause);
-    }
 }
 
 macro_rules! soak {

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use muster_testkit::{Sandbox, assert_says, program};
+use muster_testkit::{Sandbox, assert_says, program, scenarios};
 use serde_json::json;
 
 use crate::administration::{running, shell};
@@ -47,6 +47,11 @@ pub(crate) fn with_ansible(sandbox: &Sandbox, environment: &str, libraries: &[&s
         &format!("export ANSIBLE_STRATEGY=mitogen_linear ANSIBLE_STRATEGY_PLUGINS=$(echo {})", plugins.display()),
     );
     "export PATH=$PWD/bin:$PATH".to_owned()
+}
+
+scenarios! {
+    "playbooks.scenarios.md":
+    a_kept_profile_cannot_be_forgotten_and_variables_for_playbooks_get_no_warning,
 }
 
 #[test]
@@ -154,18 +159,4 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
     assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
     sandbox.write("flock/networks.yml", "masks:\n  system: 16\n  system: 24\n");
     assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "duplicate key");
-}
-
-#[test]
-fn a_kept_profile_cannot_be_forgotten_and_variables_for_playbooks_get_no_warning() {
-    let file = "cluster: lab\nvars: { app_version: 2 }\ngroups: { n: { recipe: hello } }\n\
-                profiles: { polite: { keep: true, vars: { greeting: welcome } } }";
-    let sandbox = running(file);
-    let applied = shell(&sandbox, "muster up --profile polite").success();
-    assert!(!applied.stderr.contains("M0503"), "{applied}");
-    assert_says(&shell(&sandbox, "muster up --yes").exits(64), "add `--profile polite`");
-    shell(&sandbox, "muster exec n-1 -- grep welcome /etc/hello").success();
-
-    sandbox.write("cluster.yaml", &file.replace("keep: true, ", ""));
-    shell(&sandbox, "muster up; muster exec n-1 -- grep ^hello /etc/hello").success();
 }

@@ -1,7 +1,7 @@
 //! Moves, drains, updates and removes services, and replaces their voters.
 
-use muster_testkit::assert_says;
 use muster_testkit::services::NodeProcesses;
+use muster_testkit::{assert_says, scenarios};
 use nix::sys::signal::Signal;
 
 use crate::Lab;
@@ -28,6 +28,11 @@ fn web(command: &str, version: u8) -> String {
     after: web
     balancer: {{ nodes: n-3, listen: 80, port: 81, file: /tmp/side.cfg, reload: cp /tmp/side.cfg /tmp/loaded }}"
     )
+}
+
+scenarios! {
+    "operation.scenarios.md":
+    mistakes_in_definitions_are_reported_with_their_place,
 }
 
 #[test]
@@ -133,29 +138,4 @@ fn two_nodes_that_prefer_availability_take_over_from_each_other() {
     lab.muster("service status").success();
     lab.filter("n-2", &["input", "output"]);
     lab.until_says("service status", "it runs on several nodes").exits(1);
-}
-
-#[test]
-fn mistakes_in_definitions_are_reported_with_their_place() {
-    let lab = Lab::of(muster_testkit::Sandbox::new(muster_testkit::program!()));
-    for (sections, message) in [
-        ("services: { a: { user: x } }", "exactly one of"),
-        ("services: { a: { unit: x, user: x } }", "`user` does not apply"),
-        ("services: { a: { ocf: ../../x } }", "not the name of an OCF agent"),
-        ("services: { a: { command: x, after: a } }", "depends on itself"),
-        ("services: { a: { command: x, address: '::1' } }", "IPv6 is not supported"),
-        ("services: { a/b: { command: x } }", "not a valid name"),
-        ("services: { a: { command: x, stop_signal: KILL } }", "not a stop signal"),
-        ("services: { a: { command: x, instances: 0 } }", "or `all`"),
-        ("services: { a: { command: x, instances: 2, address: 10.0.0.9 } }", "cannot have"),
-        ("services: { a: { command: x, check: { url: /health } } }", "not an HTTP URL"),
-        ("services: { a: { container: x, volumes: ['data:/data'] } }", "two absolute paths"),
-        ("failover: { lease: 10ms }", "out of range"),
-        ("failover: { prefer: speed }", "availability"),
-    ] {
-        lab.describe("count: 3", sections);
-        let output = lab.muster("validate").exits(65);
-        assert_says(&output, message);
-        assert_says(&output, "cluster.yaml:4");
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Running, Sandbox, assert_says, program};
+use muster_testkit::{Running, Sandbox, program, scenarios};
 
 const LIBRARY: &str = include_str!("../../../../recipes/slurm/limits/limits.sh");
 const SMALL: &str = include_str!("../../../../examples/slurm.yaml");
@@ -28,31 +28,17 @@ fn unused(days: u32, spared_uids: &str) -> String {
     Running::start(command).wait().success().stdout.trim().to_owned()
 }
 
+scenarios! {
+    "limits.scenarios.md":
+    settings_that_would_do_harm_or_nothing_are_refused,
+}
+
 #[test]
 fn a_cleaning_follows_no_link_and_spares_what_is_in_use() {
     assert_eq!(unused(29, ""), "");
     assert_eq!(unused(31, "4242"), "top/empty top/link top/moved");
     assert_eq!(unused(51, ""), "top/empty top/link top/moved top/read top/written");
     assert_eq!(unused(51, "4242 $(id -u)"), "");
-}
-
-#[test]
-fn settings_that_would_do_harm_or_nothing_are_refused() {
-    let sandbox = Sandbox::new(program!());
-    for (vars, message) in [
-        ("shared: [{ path: /home, clean_after: 30d }]", "would delete homes"),
-        ("shared: [{ path: /var, clean_after: 30d }]", "files of the system"),
-        ("shared: [{ path: /data, from: 'files:/data', clean_after: 30d }]", "clean /data on its own server"),
-        ("shared: [{ path: /sw, clean_after: 1d }]\n  modules: /sw/modules", "the files of `modules`"),
-        ("shared: [{ path: /scratch, clean_after: 6m }]", "clean_after"),
-        ("home_quota: 1G\n  homes: local", "quotas need homes that the cluster serves"),
-        ("login_limits: { memory: 8M }", "memory"),
-        ("job_tmp: /home/tmp", "is in the shared folder /home"),
-        ("job_tmp: /tmp\n  extra_conf: Epilog=/bin/true", "needs Slurm's Epilog"),
-    ] {
-        sandbox.write("cluster.yaml", &SMALL.replace("vars:\n", &format!("vars:\n  {vars}\n")));
-        assert_says(&sandbox.muster(&["validate"]).exits(65).unwrapped(), message);
-    }
 }
 
 #[test]

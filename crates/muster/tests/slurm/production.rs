@@ -1,6 +1,6 @@
 //! The settings for production on sandbox nodes: resources, shared folders, users, health checks, and the loss of the head.
 
-use muster_testkit::{Output, PATIENCE, Sandbox, assert_says, program, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, assert_says, scenarios, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
 use crate::{COLD_TIMEOUT, new_sandbox, require_debian_nodes};
@@ -37,14 +37,9 @@ pub(super) fn with_directory(sandbox: Sandbox) -> (Sandbox, String) {
     (sandbox, DIRECTORY.replace("CERTIFICATE", &certificate.replace('\n', "\\n")))
 }
 
-#[test]
-fn the_example_is_valid_unless_only_a_cloud_knows_its_sizes() {
-    let sandbox = Sandbox::new(program!());
-    assert!(GROUP.lines().count() <= 30);
-    sandbox.write("cluster.yaml", GROUP);
-    sandbox.muster(&["validate"]).success();
-    sandbox.write("cluster.yaml", &GROUP.replace("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large"));
-    assert_says(&sandbox.muster(&["validate"]).exits(65).unwrapped(), "has to know the size");
+scenarios! {
+    "production.scenarios.md":
+    the_example_is_valid_unless_only_a_cloud_knows_its_sizes,
 }
 
 #[test]

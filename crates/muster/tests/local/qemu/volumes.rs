@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Running, Sandbox, figure, guide, program, wait_for};
+use muster_testkit::{Running, figure, guide, scenarios, wait_for};
 
 use super::debian::with_file;
 use super::{LONG, Setup};
@@ -57,24 +57,10 @@ const STEPS: [(&str, &str); 12] = [
     ("record the end", ""),
 ];
 
-#[test]
-fn mistakes_in_volumes_are_reported_with_their_cause() {
-    let sandbox = Sandbox::new(program!());
-    for (provider, volumes, words) in [
-        ("local", "a: { size: 1G, mount: /a }", "their own kernel"),
-        ("qemu", "a: { size: 200, mount: /a }", "write a unit"),
-        ("qemu", "a: { mount: '/a b' }", "not an absolute path"),
-        ("qemu", "a: { mount: /a, export: computer }", "there is no group `computer`"),
-        ("qemu", "a: { mount: /a, export: [store, compute] }", "no node can store"),
-        ("qemu", "a: { mount: /a, node: store-2 }", "`store-2` cannot store"),
-        ("qemu", "a: { mount: /a }, b: { mount: /a }", "both mounted at /a"),
-    ] {
-        let groups = "groups: { store: {}, compute: {} }";
-        sandbox
-            .write("cluster.yaml", &format!("cluster: demo\nprovider: {provider}\n{groups}\nvolumes: {{ {volumes} }}"));
-        let output = sandbox.muster(&["validate"]);
-        assert!(output.code != 0 && output.stderr.contains(words), "{volumes}: {output}");
-    }
+scenarios! {
+    "volumes.scenarios.md":
+    mistakes_in_volumes_are_reported_with_their_cause,
+    a_default_node_that_depends_on_the_order_of_groups_causes_a_warning,
 }
 
 #[test]
@@ -239,15 +225,6 @@ fn cut_power(setup: &Setup, running: &Running, step: &str, program: &str) -> boo
 fn files_with_volumes_are_valid() {
     with_file(&guide::blocks(GUIDE)[0].text);
     with_file(SITE);
-}
-
-#[test]
-fn a_default_node_that_depends_on_the_order_of_groups_causes_a_warning() {
-    let sandbox = Sandbox::new(program!());
-    for (keys, warns) in [("size: 1G", true), ("node: b-1", false), ("export: a", false)] {
-        sandbox.write("cluster.yaml", &format!("cluster: demo\nprovider: qemu\ngroups: {{ a: {{}}, b: {{}} }}\nvolumes: {{ v: {{ mount: /v, {keys} }} }}"));
-        assert_eq!(sandbox.muster(&["validate"]).success().stderr.contains("order of the groups"), warns, "{keys}");
-    }
 }
 
 #[test]
