@@ -33,7 +33,7 @@ mod systems;
 #[path = "recipes/tools.rs"]
 mod tools;
 
-use muster_testkit::{Sandbox, program, require_nodes};
+use muster_testkit::{Sandbox, program, require_nodes, scenarios};
 use serde_json::Value;
 
 const RECIPE: &str = r#"
@@ -71,6 +71,11 @@ fn secret(sandbox: &Sandbox) -> String {
     stored["secrets"]["vault/key"].as_str().unwrap().to_owned()
 }
 
+scenarios! {
+    "recipes.scenarios.md":
+    a_file_that_commands_are_meant_to_change_gets_no_warning,
+}
+
 #[test]
 fn recipes_are_listed_and_shown() {
     let sandbox = prepared_sandbox();
@@ -101,20 +106,6 @@ fn a_wrong_variable_is_shown_where_it_stands_and_nothing_is_made() {
     let refused = sandbox.muster(&["up", "--yes"]).exits(65);
     assert!(refused.stderr.contains("cluster.yaml:5:16") && refused.stderr.contains("motto: one word"), "{refused}");
     assert!(!sandbox.state().join("clusters").exists(), "nothing was created");
-}
-
-#[test]
-fn a_file_that_commands_are_meant_to_change_gets_no_warning() {
-    require_nodes();
-    let sandbox = prepared_sandbox();
-    let recipe = "name: vault\ndescription: Two files.\nfiles:\n  \
-        /etc/meant: { source: key.j2, changed_by_commands: true }\n  /etc/other: { source: key.j2 }\n\
-        cloud_init: { runcmd: [chmod 600 /etc/meant /etc/other] }\n";
-    sandbox.write("recipes/vault/recipe.yaml", recipe);
-    sandbox.write("cluster.yaml", "cluster: vault\ngroups:\n  head: { recipe: vault }\n");
-    let up = sandbox.muster(&["up"]).success();
-    assert!(up.stderr.contains("other]: a command has changed") && !up.stderr.contains("meant]: a command"), "{up}");
-    sandbox.muster(&["drift", "--detailed-exitcode"]).success();
 }
 
 #[test]

@@ -2,10 +2,17 @@
 
 use std::process::Command;
 
+use muster_testkit::scenarios;
+
 use crate::new_sandbox;
 
 const DEFINITIONS: &str = "'node_def:web_node':\n  - resource: { type: ec2, endpoint: e, regionname: r, image_id: i, \
                            instance_type: t }\n";
+
+scenarios! {
+    "links.scenarios.md":
+    what_is_not_ours_stays_and_then_no_link_is_made,
+}
 
 #[test]
 fn links_are_made_once_and_start_the_program_of_their_name() {
@@ -22,21 +29,4 @@ fn links_are_made_once_and_start_the_program_of_their_name() {
     let output = command.env("XDG_STATE_HOME", sandbox.root().join("state")).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), "Successfully imported nodes: web_node\n", "{output:?}");
     assert!(output.status.success(), "{output:?}");
-}
-
-#[test]
-fn what_is_not_ours_stays_and_then_no_link_is_made() {
-    let sandbox = new_sandbox();
-    let other = sandbox.write("bin/occopus-import", "#!/bin/sh\n");
-    let refused = sandbox.muster(&["compat", "setup-links", "bin"]).exits(1);
-    assert!(refused.stderr.contains("bin/occopus-import"), "{refused}");
-    assert_eq!(fs_err::read_to_string(&other).unwrap(), "#!/bin/sh\n");
-    assert_eq!(fs_err::read_dir(sandbox.work().join("bin")).unwrap().count(), 1);
-    // A link to muster at an old path is replaced.
-    fs_err::remove_file(&other).unwrap();
-    fs_err::os::unix::fs::symlink("/nowhere/muster", &other).unwrap();
-    sandbox.muster(&["compat", "setup-links", "bin", "occopus-import"]).success();
-    assert_eq!(fs_err::canonicalize(&other).unwrap(), sandbox.program());
-    sandbox.muster(&["compat", "setup-links", "bin", "occopus-nothing"]).exits(64);
-    sandbox.muster(&["compat", "setup-links", "nowhere"]).exits(1);
 }
