@@ -1,5 +1,7 @@
 //! Imports CAs that OpenSSL has made.
 
+use muster_testkit::scenarios;
+
 use crate::Lab;
 
 const SETTINGS: &str = "[ca]
@@ -18,10 +20,15 @@ policy = any
 commonName = supplied
 ";
 
+scenarios! {
+    "import.scenarios.md":
+    an_intermediate_ca_sends_its_chain,
+}
+
 #[test]
 fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
     let lab = Lab::new();
-    lab.0.write("ca.cnf", SETTINGS);
+    lab.sandbox.write("ca.cnf", SETTINGS);
     lab.run(
         r#"mkdir -p demoCA/{private,newcerts}; touch demoCA/index.txt; echo 7F > demoCA/serial; echo 1000 > demoCA/crlnumber
         echo 'sécret word' > password
@@ -53,23 +60,8 @@ fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
 }
 
 #[test]
-fn an_intermediate_ca_sends_its_chain() {
-    Lab::new().run(
-        r"new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -nodes -keyout $1.key -out $1.pem -subj /CN=$1 -days 900 ${*:2}; }
-        new root
-        new below -CA root.pem -CAkey root.key
-        cat root.pem below.pem > chain.pem
-        openssl ec -in below.key -out traditional.key
-        says 'not known' muster ca import below --cert chain.pem --key traditional.key
-        muster ca issue below --host a.example --p12 --out a
-        says OK openssl verify -CAfile root.pem -untrusted a/cert.pem a/cert.pem
-        fails 65 'not that of a CA' muster ca import leaf --cert a/cert.pem --key a/key.pem",
-    );
-}
-
-#[test]
 fn verify_agrees_with_openssl_on_algorithms_and_chains() {
     let lab = Lab::new();
-    lab.0.write("ca.cnf", SETTINGS);
+    lab.sandbox.write("ca.cnf", SETTINGS);
     lab.run(&muster_testkit::guide::scripts(&["certificates/import"]));
 }

@@ -1,18 +1,23 @@
 //! New keys and renewed certificates for the CAs of clusters and of the controller.
 
-use muster_testkit::{PATIENCE, require_nodes};
+use muster_testkit::{PATIENCE, require_nodes, scenarios};
 
 use crate::Lab;
+
+scenarios! {
+    "rotation.scenarios.md":
+    a_replacement_also_ends_the_key_of_an_open_rotation,
+}
 
 #[test]
 fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
     require_nodes();
     let lab = Lab::new();
-    lab.0.write("cluster.yaml", "cluster: shop\ngroups: { web: { count: 1..2, worker: true } }");
+    lab.sandbox.write("cluster.yaml", "cluster: shop\ngroups: { web: { count: 1..2, worker: true } }");
     lab.run("muster up");
-    let mut controller = lab.0.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
+    let mut controller = lab.sandbox.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
     let started = controller.wait_line(PATIENCE, |_| true).unwrap();
-    lab.0.write("address", started.split('"').find(|text| text.starts_with("127.0.0.1:")).unwrap());
+    lab.sandbox.write("address", started.split('"').find(|text| text.starts_with("127.0.0.1:")).unwrap());
     lab.run(
         r#"field() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1"; }
         muster task submit --wait -- sh -c 'echo >>/srv/starts; until [ -e /srv/go ]; do sleep 0.1; done' & task=$!
@@ -33,21 +38,6 @@ fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
         muster context trust far "$new"
         says web-2 muster --context far status
         muster down --yes"#,
-    );
-}
-
-#[test]
-fn a_replacement_also_ends_the_key_of_an_open_rotation() {
-    Lab::new().run(
-        "muster ca create lab
-        muster ca issue lab --user first --out first
-        muster ca rotate lab --overlap 0s
-        muster ca issue lab --user second --out second
-        fails 1 --replace muster ca rotate lab --overlap 0s
-        muster ca rotate lab --replace --yes
-        muster ca issue lab --user third --out third
-        for name in first second; do fails 2 issuer openssl verify -CAfile third/ca.pem $name/cert.pem; done
-        says OK openssl verify -CAfile third/ca.pem third/cert.pem",
     );
 }
 
