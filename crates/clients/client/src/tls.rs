@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use muster_tls::{CertificatePolicy, Presented, client_builder};
+use rustls::crypto::aws_lc_rs;
+use rustls::{CertificateError, ClientConfig, DEFAULT_VERSIONS};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 
 use crate::{Credentials, Error};
@@ -18,11 +16,8 @@ pub(crate) fn config(fingerprint: &str, credentials: &Credentials) -> Result<Cli
     let digits = fingerprint.to_ascii_lowercase().trim_start_matches("sha256:").replace(':', "");
     let hash = hex::decode(digits).ok().filter(|hash| hash.len() == 32);
     let hash = hash.ok_or_else(|| wrong("the fingerprint is not one of SHA-256"))?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = Arc::new(PinnedCa { hash, algorithms: provider.signature_verification_algorithms });
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = client_builder(aws_lc_rs::default_provider(), DEFAULT_VERSIONS, Arc::new(PinnedCa { hash }));
     let builder = builder.expect("the provider has the default versions");
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     let Credentials::Certificate(pem) = credentials else { return Ok(builder.with_no_client_auth()) };
     let pem = pem.expose().as_bytes();
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().ok();
@@ -34,46 +29,11 @@ pub(crate) fn config(fingerprint: &str, credentials: &Credentials) -> Result<Cli
 #[derive(Debug)]
 struct PinnedCa {
     hash: Vec<u8>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for PinnedCa {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let authority = others.iter().find(|other| Sha256::digest(other.as_ref())[..] == self.hash[..]);
-        let authority = authority.ok_or(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority.clone())?;
-        let certificate = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, self.algorithms.all)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+impl CertificatePolicy for PinnedCa {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), rustls::Error> {
+        let authority = presented.others.iter().find(|other| Sha256::digest(other.as_ref())[..] == self.hash[..]);
+        presented.verify_issuer(authority.ok_or(CertificateError::UnknownIssuer)?)
     }
 }

@@ -27,4 +27,7 @@ pub use rate::AdaptiveRateLimit;
 pub use redirect::redirect_target;
 pub use resolve::resolve_and_connect;
 pub use retry::{RetryPolicy, Verdict, retry_after};
-pub use tls::{CertificatePin, ClientCertificate, Trust, config as tls_config, verifier as tls_verifier};
+pub use tls::{
+    CertificatePin, ClientCertificate, Trust, config as tls_config, config_with as tls_config_with,
+    policy as tls_policy,
+};

@@ -3,16 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::ParsedCertificate;
+use muster_tls::{CertificatePolicy, Presented, client_builder};
+use rustls::crypto::aws_lc_rs;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, DEFAULT_VERSIONS, Error, InconsistentKeys, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::HttpError;
 
@@ -45,56 +41,47 @@ pub struct ClientCertificate {
 
 /// Reads files: dozens for the machine's own authorities.
 pub async fn config(trust: Trust, certificate: Option<ClientCertificate>) -> Result<Arc<ClientConfig>, HttpError> {
-    let made = tokio::task::spawn_blocking(move || make(&trust, certificate.as_ref()));
+    let made = tokio::task::spawn_blocking(move || config_with(policy(&trust)?, certificate.as_ref()));
     made.await.unwrap_or(Err(HttpError::Roots)).map(Arc::new)
 }
 
 /// Reads the files of the authorities.
-pub fn verifier(trust: &Trust) -> Result<Arc<dyn ServerCertVerifier>, HttpError> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let of_roots = |roots| {
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()
-            .map_err(|_| HttpError::Roots)
-    };
-    let verifier = |pin| Arc::new(WithoutAuthority { provider: Arc::clone(&provider), pin });
-    Ok(match trust {
-        Trust::Anyone => verifier(None),
-        Trust::Pinned(pin) => verifier(Some(Arc::clone(pin))),
+pub fn policy(trust: &Trust) -> Result<Arc<dyn CertificatePolicy>, HttpError> {
+    let mut roots = RootCertStore::empty();
+    let mut listed = Vec::new();
+    match trust {
+        Trust::Anyone => return Ok(Arc::new(WithoutAuthority { pin: None })),
+        Trust::Pinned(pin) => return Ok(Arc::new(WithoutAuthority { pin: Some(Arc::clone(pin)) })),
         Trust::System => {
-            let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            of_roots(roots)?
         }
         Trust::Files(paths) | Trust::Issuers(paths) => {
-            let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
             for path in paths {
                 for authority in certificates(path)? {
                     roots.add(authority.clone()).map_err(|source| unusable(path, source))?;
                     listed.push(authority);
                 }
             }
-            Arc::new(WithOwnCertificates {
-                usual: of_roots(roots)?,
-                listed,
-                checks_name: matches!(trust, Trust::Files(_)),
-            })
         }
-    })
+    }
+    if roots.is_empty() {
+        return Err(HttpError::Roots);
+    }
+    Ok(Arc::new(Authorities { roots, listed, checks_name: !matches!(trust, Trust::Issuers(_)) }))
 }
 
-fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<ClientConfig, HttpError> {
+/// For a client with a policy of its own. Reads the files of the client's certificate.
+pub fn config_with(
+    policy: Arc<dyn CertificatePolicy>,
+    certificate: Option<&ClientCertificate>,
+) -> Result<ClientConfig, HttpError> {
     let failed = |source| HttpError::TlsSetup { source };
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier(trust)?);
+    let provider = aws_lc_rs::default_provider();
+    let keys = provider.key_provider;
+    let builder = client_builder(provider, DEFAULT_VERSIONS, policy).map_err(failed)?;
     let Some(ClientCertificate { certificate, key }) = certificate else { return Ok(builder.with_no_client_auth()) };
     let private_key = PrivateKeyDer::from_pem_file(key).map_err(|source| unusable(key, source))?;
-    let own = CertifiedKey::new(
-        certificates(certificate)?,
-        provider.key_provider.load_private_key(private_key).map_err(failed)?,
-    );
+    let own = CertifiedKey::new(certificates(certificate)?, keys.load_private_key(private_key).map_err(failed)?);
     // rustls cannot read certificates of version 1, which OpenSSL 3.0 writes by default. The server decides about them.
     if let Err(mismatch @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) = own.keys_match() {
         return Err(failed(mismatch));
@@ -115,103 +102,37 @@ fn unusable(path: &Path, source: impl Into<Box<dyn std::error::Error + Send + Sy
     HttpError::CertificateFile { path: path.to_owned(), source: source.into() }
 }
 
-/// `openssl req -x509` marks a certificate as that of a CA, which the usual verifier refuses for a server even if it is trusted.
 #[derive(Debug)]
-struct WithOwnCertificates {
-    usual: Arc<WebPkiServerVerifier>,
+struct Authorities {
+    roots: RootCertStore,
+    /// The certificates in the user's files.
     listed: Vec<CertificateDer<'static>>,
     checks_name: bool,
 }
 
-impl ServerCertVerifier for WithOwnCertificates {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let is_listed = self.listed.iter().any(|listed| listed[..] == end_entity[..]);
-        match self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
+impl CertificatePolicy for Authorities {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
+        let is_listed = self.listed.iter().any(|listed| listed[..] == presented.certificate[..]);
+        match presented.verify_chain(&self.roots, presented.now) {
+            // `openssl req -x509` marks a certificate as that of a CA, which rustls refuses for a server even if it is trusted.
             // Its dates are checked before that mark, and have errors of their own.
-            Err(Error::InvalidCertificate(CertificateError::Other(_))) if is_listed => {
-                if self.checks_name {
-                    verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
-                }
-                Ok(ServerCertVerified::assertion())
-            }
-            // The name is checked last.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
-            result => result,
+            Err(Error::InvalidCertificate(CertificateError::Other(_))) if is_listed => {}
+            result => result?,
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        if self.checks_name { presented.verify_name() } else { Ok(()) }
     }
 }
 
 #[derive(Debug)]
 struct WithoutAuthority {
-    provider: Arc<CryptoProvider>,
     pin: Option<Arc<dyn CertificatePin>>,
 }
 
-impl ServerCertVerifier for WithoutAuthority {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.pin.as_ref().is_some_and(|pin| !pin.accepts(end_entity)) {
+impl CertificatePolicy for WithoutAuthority {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
+        if self.pin.as_ref().is_some_and(|pin| !pin.accepts(presented.certificate)) {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        Ok(())
     }
 }

@@ -255,6 +255,36 @@ async fn only_servers_of_trusted_authorities_are_spoken_to() {
 }
 
 #[tokio::test]
+async fn each_kind_of_trust_accepts_and_refuses() {
+    #[derive(Debug)]
+    struct Pin(bool);
+
+    impl muster_http_api::CertificatePin for Pin {
+        fn accepts(&self, _: &[u8]) -> bool {
+            self.0
+        }
+    }
+
+    let certificates = Certificates::new();
+    let server = Server::start(Vec::new(), Some(certificates.acceptor(false))).await;
+    fs_err::write(certificates.file("other.pem"), Certificates::new().authority.pem()).unwrap();
+    let file = |name| vec![certificates.file(name)];
+    // The certificate does not name this address.
+    let url = format!("https://127.0.0.1:{}/", server.address.port());
+    for (trust, is_accepted) in [
+        (Trust::System, false),
+        (Trust::Files(file("ca.pem")), false),
+        (Trust::Issuers(file("ca.pem")), true),
+        (Trust::Issuers(file("other.pem")), false),
+        (Trust::Pinned(Arc::new(Pin(true))), true),
+        (Trust::Pinned(Arc::new(Pin(false))), false),
+    ] {
+        let client = HttpClient::new(ClientSettings { trust: trust.clone(), ..Default::default() });
+        assert_eq!(client.send(get(&url)).await.is_ok(), is_accepted, "{trust:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_client_can_show_a_certificate() {
     let certificates = Certificates::new();
     let server = Server::start(Vec::new(), Some(certificates.acceptor(true))).await;

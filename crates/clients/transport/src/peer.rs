@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use muster_tls::{CertificatePolicy, Presented};
 use muster_types::{NodeName, Redacted};
 use rustls::client::Resumption;
 use rustls::client::danger::HandshakeSignatureValid;
@@ -24,7 +25,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
 use crate::TlsError;
-use crate::tls::{self, CertificatePolicy, Shown, certificates, names, private_key, roots, server_name};
+use crate::tls::{self, certificates, names, private_key, roots, server_name};
 
 /// A connection fails when data has not been acknowledged for this long: a new one is faster than TCP's growing pauses.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1500);
@@ -86,10 +87,10 @@ fn issued(certificate: &[u8]) -> Result<UnixTime, Error> {
 struct Servers(Arc<RootCertStore>);
 
 impl CertificatePolicy for Servers {
-    fn accept(&self, shown: &Shown<'_>) -> Result<(), Error> {
-        shown.is_signed_by(&self.0, shown.others, issued(shown.certificate)?)?;
-        let wanted = shown.server.to_str();
-        let is_named = wanted.split_once('.').is_some_and(|(node, _)| names(shown.certificate, node));
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
+        presented.verify_chain(&self.0, issued(presented.certificate)?)?;
+        let wanted = presented.server.to_str();
+        let is_named = wanted.split_once('.').is_some_and(|(node, _)| names(presented.certificate, node));
         if is_named { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
     }
 }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use muster_tls::{CertificatePolicy, Presented};
 use parking_lot::Mutex;
-use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
+use rustls::{CertificateError, ClientConfig, Error};
 
 use crate::TlsError;
 use crate::controller::Proof;
-use crate::tls::{CertificatePolicy, Shown, certificates, client, private_key};
+use crate::tls::{certificates, client, private_key};
 
 /// The fingerprint of a certificate: `sha256:` and 64 hexadecimal digits over its DER.
 pub fn fingerprint(certificate_der: &[u8]) -> String {
@@ -50,18 +51,16 @@ impl Pinned {
 }
 
 impl CertificatePolicy for Pinned {
-    fn accept(&self, shown: &Shown<'_>) -> Result<(), Error> {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
         let unknown = || Error::InvalidCertificate(CertificateError::UnknownIssuer);
         // The controller sends its CA last.
-        let authority = shown.others.last().ok_or_else(unknown)?;
+        let authority = presented.others.last().ok_or_else(unknown)?;
         let found = fingerprint(authority);
         let known = self.wanted.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(&found));
         *self.shown.lock() = Some(found);
         if !known {
             return Err(unknown());
         }
-        let mut roots = RootCertStore::empty();
-        roots.add(authority.clone().into_owned())?;
-        shown.is_signed_by(&roots, &[], shown.now)
+        presented.verify_issuer(authority)
     }
 }

@@ -2,17 +2,13 @@
 
 use std::sync::Arc;
 
+use muster_tls::{CertificatePolicy, Presented, client_builder};
 use muster_types::{NodeName, Redacted};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, OtherError, PeerIncompatible,
-    RootCertStore, SignatureScheme,
-};
+use rustls::client::{Resumption, WantsClientCert};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error, OtherError, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
@@ -88,86 +84,12 @@ pub(crate) fn for_agents() -> CryptoProvider {
 }
 
 /// Builds a client with the given rules for trust. Its own certificate must still be set.
-pub(crate) fn client<T: CertificatePolicy + 'static>(
+pub(crate) fn client(
     provider: CryptoProvider,
-    judge: Arc<T>,
+    policy: Arc<impl CertificatePolicy + 'static>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
-    let verifier = Verifier { algorithms: provider.signature_verification_algorithms, judge };
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|source| TlsError::Tls { what: "TLS 1.3", source })?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
-}
-
-/// Decides which server certificates are accepted. Whether the server has the key is always checked.
-pub(crate) trait CertificatePolicy: std::fmt::Debug + Send + Sync {
-    fn accept(&self, shown: &Shown<'_>) -> Result<(), Error>;
-}
-
-/// The certificates that a server presents.
-pub(crate) struct Shown<'a> {
-    pub(crate) certificate: &'a CertificateDer<'a>,
-    /// The further certificates after its own.
-    pub(crate) others: &'a [CertificateDer<'a>],
-    /// The server name used for the connection.
-    pub(crate) server: &'a ServerName<'a>,
-    pub(crate) now: UnixTime,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl Shown<'_> {
-    /// Whether one of the roots signed it, and it was valid at that time.
-    pub(crate) fn is_signed_by(
-        &self,
-        roots: &RootCertStore,
-        intermediates: &[CertificateDer<'_>],
-        time: UnixTime,
-    ) -> Result<(), Error> {
-        let certificate = ParsedCertificate::try_from(self.certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&certificate, roots, intermediates, time, self.algorithms.all)
-    }
-}
-
-#[derive(Debug)]
-struct Verifier<T> {
-    judge: Arc<T>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl<T: CertificatePolicy> ServerCertVerifier for Verifier<T> {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        server: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.judge.accept(&Shown { certificate, others, server, now, algorithms: self.algorithms })?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::PeerIncompatible(PeerIncompatible::Tls12NotOfferedOrEnabled))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    client_builder(provider, &[&rustls::version::TLS13], policy)
+        .map_err(|source| TlsError::Tls { what: "TLS 1.3", source })
 }
 
 /// The server name used for connections to this node.
@@ -213,9 +135,9 @@ pub(crate) fn names(certificate: &[u8], node: &str) -> bool {
 }
 
 impl CertificatePolicy for NodeTrust {
-    fn accept(&self, shown: &Shown<'_>) -> Result<(), Error> {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
         // Checked first: the validity of such a certificate has no meaning, so an error about it would mislead.
-        if is_self_signed(shown.certificate) {
+        if is_self_signed(presented.certificate) {
             return match self.trust {
                 Trust::Enrolling => Ok(()),
                 Trust::Verified | Trust::Renewing => {
@@ -223,8 +145,8 @@ impl CertificatePolicy for NodeTrust {
                 }
             };
         }
-        let signed = |time| shown.is_signed_by(&self.roots, shown.others, time);
-        match signed(shown.now) {
+        let signed = |time| presented.verify_chain(&self.roots, time);
+        match signed(presented.now) {
             // A certificate from the future was issued while the owner's clock was wrong.
             Err(Error::InvalidCertificate(
                 CertificateError::ExpiredContext { not_after: valid_at, .. }
@@ -232,9 +154,9 @@ impl CertificatePolicy for NodeTrust {
             )) if self.trust == Trust::Renewing => signed(valid_at)?,
             result => result?,
         }
-        let wanted = shown.server.to_str();
+        let wanted = presented.server.to_str();
         let node = wanted.strip_suffix(NAME_SUFFIX).unwrap_or(&wanted);
-        if names(shown.certificate, node) {
+        if names(presented.certificate, node) {
             Ok(())
         } else {
             Err(Error::InvalidCertificate(CertificateError::NotValidForName))

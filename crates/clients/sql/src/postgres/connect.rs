@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use muster_http_api::{Duplex, Trust, resolve_and_connect, tls_config};
+use muster_http_api::{Duplex, Trust, resolve_and_connect, tls_config_with};
 use muster_stdx::chain;
 use rustls_pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
@@ -24,7 +24,7 @@ use tokio_rustls::rustls::ProtocolVersion;
 use super::channel_binding::Binding;
 use super::settings::{Host, Settings};
 use super::timeline::Timeline;
-use super::verifier::Verifier;
+use super::trust::PostgresPolicy;
 use super::{pooler, runtime};
 use crate::Error;
 
@@ -231,8 +231,9 @@ fn require_peer(socket: &UnixStream, account: &str) -> io::Result<()> {
 
 async fn encrypt(tcp: TcpStream, trust: Trust, settings: &Settings, host: &Host) -> io::Result<Stream> {
     let failed = |error| io::Error::other(chain(&error));
-    let mut config = tls_config(Trust::Anyone, settings.certificate.clone()).await.map_err(failed)?;
-    Arc::make_mut(&mut config).dangerous().set_certificate_verifier(Arc::new(Verifier::new(&trust).map_err(failed)?));
+    let certificate = settings.certificate.clone();
+    let configure = move || tls_config_with(Arc::new(PostgresPolicy::new(&trust)?), certificate.as_ref());
+    let config = Arc::new(tokio::task::spawn_blocking(configure).await?.map_err(failed)?);
 
     let name = ServerName::try_from(host.name.clone()).map_err(io::Error::other)?;
     let stream = TlsConnector::from(config).connect(name, tcp).await?;

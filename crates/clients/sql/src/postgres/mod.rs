@@ -16,7 +16,7 @@ mod server;
 mod session;
 mod settings;
 mod timeline;
-mod verifier;
+mod trust;
 
 pub(crate) use client::Client;
 pub use leases::{CONTROL, HeldLease, LeaseEntry};

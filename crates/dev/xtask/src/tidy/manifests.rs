@@ -103,7 +103,7 @@ mod tests {
         let tree = read(cargo(&arguments)).unwrap();
         let built: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
         let own: Vec<_> = built.iter().copied().filter(|name| name.starts_with("muster")).collect();
-        assert_eq!(own, ["muster-api", "muster-client", "muster-task", "muster-types"]);
+        assert_eq!(own, ["muster-api", "muster-client", "muster-task", "muster-tls", "muster-types"]);
         assert!(["nix", "axum", "rusqlite"].iter().all(|name| !built.contains(name)), "{tree}");
         assert!(!tree.lines().any(|line| line.starts_with("hyper") && line.contains("server")), "{tree}");
     }

@@ -2,36 +2,33 @@
 
 use std::sync::Arc;
 
-use muster_http_api::{HttpError, Trust, tls_verifier};
+use muster_http_api::{HttpError, Trust, tls_policy};
+use muster_tls::{CertificatePolicy, Presented, PublicKey};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
-use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{CertificateError, Error};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate, X509Version};
 
 const CHAIN_MAX: usize = 6;
 
 #[derive(Debug)]
-pub(super) struct Verifier {
-    usual: Arc<dyn ServerCertVerifier>,
+pub(super) struct PostgresPolicy {
+    usual: Arc<dyn CertificatePolicy>,
     /// Only those of the user's files: public CAs issue no such certificates.
     roots: Vec<CertificateDer<'static>>,
     checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Verifier {
+impl PostgresPolicy {
     pub(super) fn new(trust: &Trust) -> Result<Self, HttpError> {
         let files = match trust {
             Trust::Files(files) | Trust::Issuers(files) => &files[..],
             _ => &[],
         };
         Ok(Self {
-            usual: tls_verifier(trust)?,
+            usual: tls_policy(trust)?,
             roots: files.iter().flat_map(CertificateDer::pem_file_iter).flatten().flatten().collect(),
             checks_name: !matches!(trust, Trust::Issuers(_)),
-            algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
         })
     }
 
@@ -69,7 +66,7 @@ fn parse<'d>(der: &'d CertificateDer<'_>) -> Result<X509Certificate<'d>, Error> 
     Ok(X509Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?.1)
 }
 
-/// A CA with name constraints is left to the usual verifier.
+/// A CA with name constraints is left to the usual policy.
 fn may_issue(ca: &X509Certificate<'_>, cas_below: usize) -> bool {
     let Ok(Some(basic)) = ca.basic_constraints() else { return false };
     basic.value.ca
@@ -97,56 +94,23 @@ fn has_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
     }
 }
 
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let usual = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        let own = parse(end_entity)?;
-        if usual.is_ok() || has_names_like(&own, server_name) {
+impl CertificatePolicy for PostgresPolicy {
+    fn accept(&self, presented: &Presented<'_>) -> Result<(), Error> {
+        let usual = self.usual.accept(presented);
+        let own = parse(presented.certificate)?;
+        if usual.is_ok() || has_names_like(&own, presented.server) {
             return usual;
         }
-        self.leads_to_root(end_entity, intermediates)?;
-        if self.checks_name && !has_common_name(&own, &server_name.to_str()) {
+        self.leads_to_root(presented.certificate, presented.others)?;
+        if self.checks_name && !has_common_name(&own, &presented.server.to_str()) {
             return Err(CertificateError::NotValidForName.into());
         }
-        Ok(ServerCertVerified::assertion())
+        Ok(())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    fn public_key(&self, certificate: &CertificateDer<'_>) -> Result<Option<PublicKey>, Error> {
         let own = parse(certificate)?;
-        let key = &own.public_key().subject_public_key.data;
-        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid =
-            of_scheme.flat_map(|(_, all)| *all).any(|it| it.verify_signature(key, message, signed.signature()).is_ok());
-        is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature_with_raw_key(
-            message,
-            &parse(certificate)?.public_key().raw.into(),
-            signed,
-            &self.algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        let public = own.public_key();
+        Ok(Some(PublicKey { info: public.raw.to_vec(), key: public.subject_public_key.data.to_vec() }))
     }
 }
