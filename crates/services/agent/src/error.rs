@@ -20,7 +20,7 @@ pub enum AgentError {
     #[error("cannot read the identity of this node in {}", path.display())]
     IdentityRead { path: PathBuf, source: io::Error },
     #[error("the identity of this node in {} is damaged", path.display())]
-    IdentityDamaged { path: PathBuf, source: serde_json::Error },
+    IdentityDamaged { path: PathBuf },
     #[error("cannot use the key of this node")]
     Key { source: PkiError },
     #[error("cannot set up TLS")]

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use muster_api::rotation::TrustOrder;
 use muster_api::{Bootstrap, EnrolOffer, EnrolRequest, RenewOffer, RenewRequest};
 use muster_pki::{NodeKey, Peer, PkiError, certificate_validity, is_trusted, peer_identity, proof, token_matches};
-use muster_stdx::{create_private_dir, write_atomic};
+use muster_stdx::create_private_dir;
 use muster_transport::{PeerTls, ServerCertificate, ServerTls, TlsError};
 use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::AgentError;
+use crate::node::records;
 
 const RECORD_VERSION: u32 = 1;
 
@@ -266,8 +267,7 @@ impl Identity {
     }
 
     fn store(&self, record: &Record) -> io::Result<()> {
-        let text = serde_json::to_vec(record).map_err(io::Error::other)?;
-        write_atomic(&self.path, &text, 0o600)
+        records::write(&self.path, record)
     }
 
     /// The state is assigned last, so a panic while the lock was held cannot have left it half changed.
@@ -332,11 +332,12 @@ impl Record {
 }
 
 fn read(path: &Path) -> Result<Option<Record>, AgentError> {
-    match fs_err::read(path) {
-        Ok(text) => serde_json::from_slice(&text)
-            .map(Some)
-            .map_err(|source| AgentError::IdentityDamaged { path: path.to_owned(), source }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(AgentError::IdentityRead { path: path.to_owned(), source }),
-    }
+    records::read(path).map_err(|source| {
+        let path = path.to_owned();
+        if records::is_damage(&source) {
+            AgentError::IdentityDamaged { path }
+        } else {
+            AgentError::IdentityRead { path, source }
+        }
+    })
 }

@@ -41,6 +41,13 @@ pub enum MachineFault {
         findings: Vec<String>,
     },
     UnsynchronisedClock,
+    /// Records that the agent could not rebuild. They are reported until their `folders` are deleted.
+    DamagedRecords {
+        names: Vec<String>,
+        folders: Vec<String>,
+        /// Access may remain that only they have listed, so no run succeeds.
+        may_hide_access: bool,
+    },
     /// The agent could not look at `subject`, such as `units`.
     Unobserved {
         subject: String,

@@ -3,7 +3,7 @@
 //!
 //! The journal is flushed to disk when a document starts, when it ends and when the generation increases, but not after
 //! each step. After a power loss, the steps of the last seconds may run again; a crash of only the agent or the node loses
-//! nothing.
+//! nothing. A second file has the length at the last flush, so a journal that is shorter is known to be damaged.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -15,8 +15,11 @@ use muster_api::ConfigPhase;
 use muster_types::Generation;
 use serde::{Deserialize, Serialize};
 
+use crate::node::records::{self, DamagedRecords, Loss};
+
 const VERSION: u32 = 1;
 pub(super) const FILE: &str = "journal";
+const FLUSHED_FILE: &str = "journal.flushed";
 /// The file is rewritten when it has grown by this much.
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
 
@@ -256,8 +259,8 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal and returns its document. An incomplete last line, as left by a crash, is removed. A file that is
-    /// not a journal is renamed.
+    /// Opens the journal and returns its document. An incomplete last line, as left by a crash, is removed. A damaged journal is
+    /// used as far as it is readable.
     pub(super) fn open(folder: &Path) -> io::Result<(Self, Option<String>)> {
         let path = folder.join(FILE);
         let mut facts = Facts::default();
@@ -268,8 +271,14 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
-        if good == 0 && fs_err::metadata(&path).is_ok_and(|found| found.len() > 0) {
-            tracing::error!(path = %path.display(), "the journal is unreadable and has been renamed");
+        let flushed: Option<u64> = records::read_or_ignore(&folder.join(FLUSHED_FILE));
+        let is_unreadable = good == 0 && fs_err::metadata(&path).is_ok_and(|found| found.len() > 0);
+        if is_unreadable || flushed.is_some_and(|flushed| good < flushed) {
+            // Without the document, nothing tells which of its files give access.
+            let loss = if good == 0 { Loss::Access } else { Loss::Other };
+            DamagedRecords::of(folder).keep_copy(&path, &fs_err::read(&path).unwrap_or_default(), loss)?;
+        }
+        if is_unreadable {
             fs_err::rename(&path, folder.join("journal.unreadable"))?;
         }
         let file = open_append(&path)?;
@@ -277,7 +286,11 @@ impl Journal {
             tracing::warn!(path = %path.display(), "removing an incomplete record at the end of the journal");
             file.set_len(good)?;
         }
-        Ok((Self { path, file, length: good, begun: good, facts }, document))
+        let journal = Self { path, file, length: good, begun: good, facts };
+        if flushed.unwrap_or(0) != good {
+            journal.flush().unwrap_or_else(|error| tracing::warn!(%error, "cannot flush the journal"));
+        }
+        Ok((journal, document))
     }
 
     pub(super) fn facts(&self) -> &Facts {
@@ -288,17 +301,33 @@ impl Journal {
     pub(super) fn document(&self) -> io::Result<String> {
         let mut document = None;
         replay(fs_err::File::open(&self.path)?, &mut Facts::default(), &mut document)?;
+        if document.is_none() && !self.facts.hash.is_empty() {
+            return Err(records::damage(&self.path));
+        }
         Ok(document.unwrap_or_default())
+    }
+
+    /// Whether the file still has the length that this agent has given it.
+    pub(super) fn has_its_length(&self) -> bool {
+        fs_err::metadata(&self.path).is_ok_and(|found| found.len() == self.length)
+    }
+
+    /// The same, and all its records are readable.
+    pub(super) fn is_intact(&self) -> bool {
+        let readable = fs_err::File::open(&self.path).and_then(|file| replay(file, &mut Facts::default(), &mut None));
+        self.has_its_length() && readable.is_ok_and(|length| length == self.length)
     }
 
     /// Switches to another document. A newer generation may have arrived while its journal was being written.
     pub(super) fn begin(&mut self, opened: Opened) -> io::Result<()> {
         let Opened { path, length, facts } = opened;
+        records::remove(&self.path.with_file_name(FLUSHED_FILE))?;
         fs_err::rename(path, &self.path)?;
         // Otherwise a power loss could bring back the old file, and with it an older generation.
         fs_err::File::open(self.path.parent().unwrap_or(Path::new(".")))?.sync_all()?;
         self.file = open_append(&self.path)?;
         (self.length, self.begun) = (length, length);
+        self.note_flushed();
         let newest = std::mem::replace(&mut self.facts, facts).generation;
         self.raise(newest)
     }
@@ -315,7 +344,7 @@ impl Journal {
                 return self.begin(Opening { generation, ..Opening::default() }.write(self.beside("new"))?);
             }
             self.append(Record::Generation { generation })?;
-            self.file.sync_data()?;
+            self.flush()?;
         }
         Ok(())
     }
@@ -345,11 +374,26 @@ impl Journal {
     }
 
     pub(super) fn finished(&mut self, phase: ConfigPhase, boot: &str) -> io::Result<()> {
-        if self.length - self.begun > GROWTH_BYTES_MAX && self.facts.failed.is_none() && phase == ConfigPhase::Done {
+        let is_long = self.length - self.begun > GROWTH_BYTES_MAX;
+        if is_long && self.facts.failed.is_none() && phase == ConfigPhase::Done && self.is_intact() {
             self.compact()?;
         }
         self.append(Record::Finished { phase, boot: boot.to_owned() })?;
-        self.file.sync_data()
+        self.flush()
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.file.sync_data()?;
+        self.note_flushed();
+        Ok(())
+    }
+
+    /// If this is lost, an earlier length or none stays, which only hides some damage.
+    fn note_flushed(&self) {
+        let path = self.path.with_file_name(FLUSHED_FILE);
+        if let Err(error) = muster_stdx::write_whole(&path, format!("{}\n", self.length).as_bytes(), 0o600) {
+            tracing::warn!(%error, "cannot record the length of the journal");
+        }
     }
 
     /// Rewrites the file with the current state only. Otherwise the journal of a document that is checked and repaired for

@@ -234,8 +234,8 @@ impl Applier {
             tracing::error!(error = error.one_line(), "cannot read the records of this host's former node");
         }
         if let Some(text) = text {
-            shared.reserve_space();
             shared.continue_from_journal(&text);
+            shared.reserve_space();
             let examining = Arc::clone(&shared);
             shared.supervisor.spawn("kept items", OnError::Log, request::blocking(move || examining.refresh_kept()));
         }
@@ -365,6 +365,7 @@ impl Shared {
         let restricted = self.lock().restricted.clone();
         let mut steps: Vec<String> = drifted.map(|step| step.id.to_string()).collect();
         steps.retain(|id| !restricted.contains(id));
+        steps.extend(self.drifted_journal(run.hash()));
         steps.into_iter().chain(restricted).chain(self.drifted_services(run.hash())).take(DRIFTED_MAX).collect()
     }
 
@@ -412,15 +413,25 @@ impl Shared {
                 return;
             }
         };
-        match self.withheld() {
-            Ok(withheld) => state.restricted = withheld.restrict(&mut document),
-            Err(error) => tracing::error!(%error, "cannot read which access has ended"),
-        }
+        let withheld = self.withheld();
+        state.restricted = withheld.as_ref().map(|withheld| withheld.restrict(&mut document)).unwrap_or_default();
         let facts = state.journal.facts().clone();
         let warnings = plan::messages(text, &document.warnings);
         let run = Run::new(facts.hash.clone(), &document, warnings, facts.step_timeout);
         let rebooted = matches!(&facts.finished, Some((ConfigPhase::Done, boot)) if *boot != self.boot_id);
         let run = Arc::new(if rebooted { run.of_boot() } else { run });
+        if let Err(error) = withheld
+            && (rebooted || facts.finished.is_none())
+        {
+            let message = format!(
+                "no step runs, since it could give back access that has ended: {error} (hint: run `muster up`)"
+            );
+            self.restore(&run, &document, &facts);
+            run.failed(run.add(revocation::STEP), 0, Failure { exit_code: None, message, last_lines: Vec::new() });
+            run.finish(ConfigPhase::Failed);
+            state.run = Some(run);
+            return;
+        }
         match facts.finished {
             Some(_) if rebooted => drop(self.start(&mut state, run, document, Mode::Boot)),
             Some((phase, _)) => {

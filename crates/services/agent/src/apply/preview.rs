@@ -114,7 +114,9 @@ impl Shared {
         }
 
         preview.steps = running.iter().map(|step| step.id.to_string()).collect();
-        preview.steps.extend(self.drifted_services(&steps::undo::digest(text.as_bytes())));
+        let hash = steps::undo::digest(text.as_bytes());
+        preview.steps.extend(self.drifted_services(&hash));
+        preview.steps.extend(self.drifted_journal(&hash));
 
         let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
         let without_keys = holders.into_iter().filter(|user| keys_of(&document.steps, user).next().is_none());

@@ -11,6 +11,7 @@ use super::removal::{Handover, List, Transition};
 use super::steps::Machine;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
 use crate::migrations;
+use crate::node::records::DamagedRecords;
 
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
 pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, String> {
@@ -45,6 +46,8 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     restored.note(crate::resources::backups::remove_leftovers(Path::new("/")).err().map(|error| error.to_string()));
 
     restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;
+    let damaged = DamagedRecords::of(folder).list().map_err(|error| error.to_string())?;
+    restored.note(damaged.iter().map(|(name, _)| format!("whatever only the damaged record {name} has listed")));
     let (mut homes, had_commands) = earlier.lasting();
     homes.extend(handover.homes_without_account(&machine));
     homes.sort_unstable();

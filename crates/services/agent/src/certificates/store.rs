@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::files::{self, File};
 use super::host_trust::{self, HostTrust};
 use super::{host_key, sshd};
+use crate::node::records::{self, Loss};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
@@ -325,13 +326,9 @@ impl CertificateStore {
         self.root.join(path.trim_start_matches('/'))
     }
 
+    /// The owner installs the certificates of a lost record again.
     fn read(&self) -> io::Result<Stored> {
-        match fs_err::read(&self.file) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Stored::default()),
-            // The parser's message may quote a key.
-            text => serde_json::from_slice(&text?)
-                .map_err(|_| io::Error::other(format!("{} is damaged", self.file.display()))),
-        }
+        Ok(records::read_or_set_aside(&self.file, Loss::Other)?.unwrap_or_default())
     }
 
     fn write(&self, stored: &Stored) -> io::Result<()> {

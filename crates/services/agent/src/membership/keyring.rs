@@ -7,6 +7,7 @@ use muster_gossip::wire::keyring::{Key, KeyError, Keyring};
 
 use super::setup::Setup;
 use super::{Membership, MembershipError};
+use crate::node::records;
 
 impl Membership {
     /// Returns when the keys are on disk: an old key must not return after a loss of power.
@@ -24,8 +25,7 @@ impl Membership {
             let Some(setup) = Setup::read(&path, &self.0.node.cluster, &self.0.node.name) else { return Ok(()) };
             setup.with_keys(&change(&mut setup.keyring()?, &key, order.usage).map_err(MembershipError::Key)?)
         };
-        let text = serde_json::json!(setup).to_string();
-        let written = tokio::task::spawn_blocking(move || muster_stdx::write_atomic(&path, text.as_bytes(), 0o600));
+        let written = tokio::task::spawn_blocking(move || records::write(&path, &setup));
         written.await.map_err(|_| MembershipError::Ended)?.map_err(MembershipError::Snapshot)
     }
 }

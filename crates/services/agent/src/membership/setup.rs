@@ -13,6 +13,7 @@ use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::MembershipError;
+use crate::node::records;
 
 const VERSION: u32 = 1;
 
@@ -55,16 +56,7 @@ impl Setup {
     /// `None` if there is no file, if it is truncated after a power loss, or if it belongs to another node (disks get
     /// copied).
     pub(super) fn read(path: &Path, cluster: &ClusterName, node: &NodeName) -> Option<Self> {
-        let text = match fs_err::read(path) {
-            Ok(text) => text,
-            Err(error) => {
-                if error.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!(%error, "cannot read the gossip settings; waiting for the owner to send them again");
-                }
-                return None;
-            }
-        };
-        let setup: Self = serde_json::from_slice(&text).ok()?;
+        let setup: Self = records::read_or_ignore(path)?;
         (setup.version == VERSION && setup.cluster == *cluster && setup.node == *node).then_some(setup)
     }
 

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use muster_pki::{SignedCommand, SignedCommandError};
 use muster_types::{Generation, NodeSet, Timestamp};
 
+use crate::node::records::{self, Loss};
+
 /// Limit for remembered commands, which are kept until they expire. Anyone who can sign commands could exceed it.
 const TAKEN_MAX: usize = 4096;
 
@@ -45,8 +47,8 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn open(path: PathBuf) -> Self {
-        let text = fs_err::read(&path).unwrap_or_default();
-        Self { path, taken: serde_json::from_slice(&text).unwrap_or_default() }
+        let taken = records::read_or_set_aside(&path, Loss::Other).ok().flatten().unwrap_or_default();
+        Self { path, taken }
     }
 
     /// Accepts a command once, if it is for this node. `kind` and `name` are those of the gossip message that contained it.
@@ -63,8 +65,7 @@ impl Ledger {
             return Err(Refused::Full);
         }
         self.taken.insert(order.id.clone(), order.expires_at);
-        let text = serde_json::to_vec(&self.taken).map_err(|error| Refused::Store(error.into()))?;
-        muster_stdx::write_atomic(&self.path, &text, 0o600).map_err(Refused::Store)
+        records::write(&self.path, &self.taken).map_err(Refused::Store)
     }
 
     fn verify(

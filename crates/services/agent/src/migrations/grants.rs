@@ -1,30 +1,39 @@
-//! Starts the list of the access that the node's document gives. Agents before 0.3 kept none, and that of 0.3 lacks accounts.
+//! Converts the list of the access that the node's documents have given.
 
 use std::collections::BTreeSet;
 
 use muster_cloudinit::{Grant, GrantKind, grants};
 
 use super::node::Node;
-use crate::apply::steps::undo::Ledger;
-use crate::apply::steps::{Grants, StepError};
+use crate::apply::steps::{StepError, grant_list, possibly_given};
 
 const FILE: &str = "apply/grants";
 
-pub(super) fn migrate(node: &mut Node<'_>) -> Result<(), StepError> {
-    let steps = node.document()?.steps;
-    let list = Grants { machine: node.machine, path: &node.state_dir.join(FILE) };
-    let known = list.read()?;
+/// Agents before 0.3 kept no list, and that of 0.3 lacks accounts.
+pub(super) fn start(node: &mut Node<'_>) -> Result<(), StepError> {
+    let known = grant_list::whole_lines(&node.read(FILE)?.unwrap_or_default());
     // The way back leaves an empty list to an agent that keeps none.
     let is_unlisted = |grant: &Grant| !known.contains(grant) && (known.is_empty() || grant.kind == GrantKind::Account);
-    let unlisted: BTreeSet<Grant> = grants(&steps).into_iter().filter(is_unlisted).collect();
+    let mut unlisted: BTreeSet<Grant> = grants(&node.document()?.steps).into_iter().filter(is_unlisted).collect();
     if unlisted.is_empty() {
         return Ok(());
     }
 
-    node.keep_original(FILE)?;
-    if known.is_empty() && Ledger::of(node.machine).is_some() {
-        // That leaves out the memberships which the host had before.
-        return list.add(&steps);
-    }
-    list.write(&(&known | &unlisted))
+    unlisted.extend(lost_end(node, &known)?);
+    let list = &known | &possibly_given(node.machine, unlisted)?;
+    node.replace(FILE, grant_list::text(&list).as_bytes())
+}
+
+/// The lists of agents before 0.6 have no checksum.
+pub(super) fn add_checksum(node: &mut Node<'_>) -> Result<(), StepError> {
+    let Some(content) = node.read(FILE)?.filter(|content| grant_list::parse(content).is_none()) else { return Ok(()) };
+    let known = grant_list::whole_lines(&content);
+    let list = &known | &possibly_given(node.machine, lost_end(node, &known)?)?;
+    node.replace(FILE, grant_list::text(&list).as_bytes())
+}
+
+/// What the document gives beyond the last line. The lines are sorted, so that is what a truncated list lacks.
+fn lost_end(node: &Node<'_>, known: &BTreeSet<Grant>) -> Result<BTreeSet<Grant>, StepError> {
+    let given = grants(&node.document()?.steps);
+    Ok(given.into_iter().filter(|grant| known.last().is_none_or(|last| grant > last)).collect())
 }

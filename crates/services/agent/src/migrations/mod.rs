@@ -28,11 +28,12 @@ struct Migration {
 }
 
 /// The marker counts these, so a new one goes to the end.
-const MIGRATIONS: [Migration; 4] = [
+const MIGRATIONS: [Migration; 5] = [
     Migration { task: "convert the backups of this host's files", run: host_backups::migrate },
     Migration { task: "start the record of this machine's changes", run: ledger::migrate },
-    Migration { task: "start the list of the access that users have got", run: grants::migrate },
+    Migration { task: "start the list of the access that users have got", run: grants::start },
     Migration { task: "take over the units and the software that scripts have set up", run: scripts::migrate },
+    Migration { task: "add a checksum to the list of the access that users have got", run: grants::add_checksum },
 ];
 
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +85,7 @@ fn run(machine: &Machine, state_dir: &Path, is_leaving: bool) -> Result<(), Migr
         return Marker { finished: MIGRATIONS.len(), ..Marker::default() }.write(state_dir).map_err(not_recorded());
     }
     node.open_way_back().map_err(not_recorded())?;
+    node.forget_length_of_journal().map_err(not_recorded())?;
     for migration in due {
         (migration.run)(&mut node).map_err(failed(migration.task, state_dir))?;
         node.marker.finished += 1;

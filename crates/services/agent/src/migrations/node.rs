@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::host_backups;
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Machine, StepError};
+use crate::node::records;
 
 const MARKER: &str = "migrated";
 const ORIGINALS: &str = "before-migration";
@@ -19,6 +20,7 @@ const ORIGINALS: &str = "before-migration";
 const ORIGINALS_DELETED: &str = "before-migration.deleted";
 
 pub(super) const JOURNAL: &str = "apply/journal";
+const JOURNAL_LENGTH: &str = "apply/journal.flushed";
 /// The list of what has left the node's documents, with the origins of the current one.
 pub(super) const REMOVED: &str = "apply/removed.json";
 
@@ -55,10 +57,13 @@ struct JournalHead {
 }
 
 impl Marker {
+    /// After damage, all migrations run again.
     pub(super) fn read(state_dir: &Path) -> Result<Self, StepError> {
         let path = state_dir.join(MARKER);
-        let Some(text) = read(&path)? else { return Ok(Self::default()) };
-        serde_json::from_slice(&text).map_err(io::Error::from).map_err(StepError::read(&path))
+        let rebuild =
+            |_: &[u8]| Ok(Some(Self { has_way_back: state_dir.join(ORIGINALS).try_exists()?, ..Self::default() }));
+        let marker = records::read_or_repair(&path, records::parse_json, rebuild).map_err(StepError::read(&path))?;
+        Ok(marker.unwrap_or_default())
     }
 
     pub(super) fn write(&self, state_dir: &Path) -> Result<(), StepError> {
@@ -67,7 +72,7 @@ impl Marker {
             if !state_dir.exists() {
                 create_private_dir(state_dir)?;
             }
-            write_atomic(&path, &serde_json::to_vec(self)?, 0o600)
+            records::write(&path, self)
         };
         write().map_err(StepError::write(&path))
     }
@@ -86,14 +91,19 @@ impl Node<'_> {
         self.create_folder_for_originals(Path::new(""))
     }
 
+    /// A migration or the former agent may make the journal shorter, which is no damage.
+    pub(super) fn forget_length_of_journal(&self) -> Result<(), StepError> {
+        let path = self.state_dir.join(JOURNAL_LENGTH);
+        records::remove(&path).map_err(StepError::write(&path))
+    }
+
     /// `name` is relative to the state folder.
     pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, StepError> {
         read(&self.state_dir.join(name))
     }
 
     pub(super) fn read_json(&self, name: &str) -> Result<Option<Value>, StepError> {
-        let parse = |text: Vec<u8>| serde_json::from_slice(&text).map_err(|error| self.unreadable(name, error.into()));
-        self.read(name)?.map(parse).transpose()
+        records::read(&self.state_dir.join(name)).map_err(|error| self.unreadable(name, error))
     }
 
     /// Empty if the node has got none.

@@ -11,6 +11,7 @@ use muster_backup::{
 };
 
 use crate::node::Node;
+use crate::node::records;
 use crate::parts::{Parts, StatusPart};
 
 struct Backups(Arc<Node>);
@@ -37,9 +38,10 @@ pub(crate) fn remove_leftovers(root: &Path) -> io::Result<()> {
 #[async_trait]
 impl StatusPart for Backups {
     async fn fill(&self, status: &mut StatusReply, _drift: bool) {
-        let read = |path: &str| fs_err::read(self.0.root.join(path.trim_start_matches('/'))).unwrap_or_default();
-        let Ok(settings) = serde_json::from_slice::<NodeSettings>(&read(SETTINGS_FILE)) else { return };
-        let report = serde_json::from_slice(&read(&format!("{STATE_FOLDER}/{REPORT_FILE}"))).unwrap_or_default();
+        let inside = |path: &str| self.0.root.join(path.trim_start_matches('/'));
+        // Damaged settings are drift, and the program for backups replaces a damaged report.
+        let Some(settings) = records::read_or_ignore::<NodeSettings>(&inside(SETTINGS_FILE)) else { return };
+        let report = records::read_or_ignore(&inside(STATE_FOLDER).join(REPORT_FILE)).unwrap_or_default();
         status.parts.insert(STATUS_PART.to_owned(), serde_json::json!(Status::new(&settings, report)));
     }
 }

@@ -20,6 +20,7 @@ mod withdrawal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Json;
@@ -86,6 +87,11 @@ struct Current {
     /// With its signed form.
     catalog: Option<(Arc<Catalog>, Arc<str>)>,
     driver: Option<mpsc::Sender<Input>>,
+}
+
+/// Has the records of services.
+pub(crate) fn folder(state_dir: &Path) -> PathBuf {
+    state_dir.join("services")
 }
 
 pub(crate) fn add(parts: &mut Parts, applier: &Applier) {

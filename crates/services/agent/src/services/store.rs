@@ -10,6 +10,8 @@ use muster_stdx::{create_private_dir, write_atomic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::node::records::{self, Loss};
+
 const CATALOG: &str = "catalog";
 const VOTES: &str = "votes.json";
 const SECRETS: &str = "secrets.json";
@@ -31,15 +33,16 @@ struct Votes {
 
 impl Store {
     pub(super) fn new(state_dir: &Path) -> Self {
-        Self { folder: state_dir.join("services"), disk: OnceLock::new(), creating: Mutex::default() }
+        Self { folder: super::folder(state_dir), disk: OnceLock::new(), creating: Mutex::default() }
     }
 
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
+    /// Its signature shows any damage, and then the other nodes send theirs.
     pub(super) fn catalog(&self) -> Option<String> {
-        fs_err::read_to_string(self.folder.join(CATALOG)).ok()
+        fs_err::read(self.folder.join(CATALOG)).ok().map(|signed| String::from_utf8_lossy(&signed).into_owned())
     }
 
     pub(super) fn keep_catalog(&self, signed: &str) -> io::Result<()> {
@@ -47,7 +50,7 @@ impl Store {
     }
 
     pub(super) fn secrets(&self) -> BTreeMap<String, String> {
-        serde_json::from_slice(&fs_err::read(self.folder.join(SECRETS)).unwrap_or_default()).unwrap_or_default()
+        records::read_or_set_aside(&self.folder.join(SECRETS), Loss::Other).ok().flatten().unwrap_or_default()
     }
 
     pub(super) fn keep_secrets(&self, secrets: &BTreeMap<String, String>) -> io::Result<()> {
@@ -61,11 +64,7 @@ impl Store {
     /// The number of the disk, and the state of Raft.
     pub(super) fn votes(&self) -> io::Result<(u64, Option<Stored>)> {
         let _creating = self.creating.lock();
-        let found = match fs_err::read(self.folder.join(VOTES)) {
-            Ok(text) => serde_json::from_slice(&text).ok(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let found = records::read_or_set_aside(&self.folder.join(VOTES), Loss::Other)?;
         let is_new = found.is_none();
         let votes = found.unwrap_or_else(|| Votes { disk: rand::random(), raft: None });
         if is_new {

@@ -1,6 +1,5 @@
 //! Passes what a host keeps from one node to the next, when the host leaves its cluster and joins it again in one run.
 
-use std::io;
 use std::path::Path;
 
 use muster_cloudinit::{AccountField, Item};
@@ -9,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Entry, List, Transition};
 use crate::apply::steps::undo::{Account, Ledger};
 use crate::apply::steps::{Machine, StepError};
+use crate::node::records::{self, Loss};
 
 /// The provider writes it before the agent starts.
 const FILE: &str = "/var/lib/muster-host/handover.json";
@@ -48,10 +48,8 @@ impl Handover {
 /// Adds the records of the host's former node, if there are any. Can be repeated after an interruption.
 pub(in crate::apply) fn take_over(machine: &Machine, folder: &Path) -> Result<(), StepError> {
     let path = machine.inside(FILE);
-    let handover: Handover = match fs_err::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(StepError::read(&path))?,
-    };
+    let handover = records::read_or_set_aside::<Handover>(&path, Loss::Other).map_err(StepError::read(&path))?;
+    let Some(handover) = handover else { return Ok(()) };
     for account in &handover.created {
         Ledger::on(machine).record_creation(account)?;
     }

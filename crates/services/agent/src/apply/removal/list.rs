@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use muster_api::{Kept, Origins};
 use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, items};
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::reloads::Reloads;
 use crate::apply::journal::{Done, Facts};
 use crate::apply::steps::Machine;
+use crate::node::records::{self, Loss};
 
 const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
@@ -58,18 +59,22 @@ pub(in crate::apply) struct Transition<'a> {
 }
 
 impl List {
+    pub(in crate::apply) fn path(folder: &Path) -> PathBuf {
+        folder.join(FILE)
+    }
+
     pub(in crate::apply) fn read(folder: &Path) -> io::Result<Self> {
-        match fs_err::read(folder.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Ok(Self { lacks_origins: true, ..Self::default() })
-            }
-            text => Ok(serde_json::from_slice(&text?)?),
-        }
+        let list = records::read_or_set_aside(&Self::path(folder), Loss::Access)?;
+        Ok(list.unwrap_or_else(|| Self { lacks_origins: true, ..Self::default() }))
+    }
+
+    pub(in crate::apply) fn lacks_origins(&self) -> bool {
+        self.lacks_origins
     }
 
     /// Without a list, it is unknown whether the machine is protected.
     pub(in crate::apply) fn exists(folder: &Path) -> bool {
-        folder.join(FILE).exists()
+        Self::path(folder).exists()
     }
 
     pub(in crate::apply) fn write(&self, folder: &Path) -> io::Result<()> {
@@ -81,10 +86,10 @@ impl List {
 
     /// Also creates an empty list, which records that the machine is not protected.
     pub(in crate::apply) fn write_for_document(&self, folder: &Path) -> io::Result<()> {
-        if Self::exists(folder) && Self::read(folder)? == *self {
+        if Self::read(folder)? == *self && Self::exists(folder) {
             return Ok(());
         }
-        muster_stdx::write_atomic(&folder.join(FILE), &serde_json::to_vec(self)?, 0o600)
+        records::write(&Self::path(folder), self)
     }
 
     /// Adds what the node has done for the old document, as far as the new one lacks it.

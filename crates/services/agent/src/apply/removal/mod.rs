@@ -297,7 +297,12 @@ impl Worker {
     }
 
     fn list(&self) -> Result<List, Stop> {
-        List::read(&self.shared.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))
+        let list = List::read(&self.shared.folder);
+        let list = list.map_err(|error| self.fail_removal("list", &StepError::Journal(error)))?;
+        if list.lacks_origins() {
+            self.require_known_access()?;
+        }
+        Ok(list)
     }
 
     /// Whether an `undo` has still to run. It would then take back the work of a new command.

@@ -177,6 +177,8 @@ impl Shared {
 
     /// Records the start of the document and starts it.
     async fn begin(self: &Arc<Self>, order: ParsedRequest) -> Result<Arc<Run>, ApplyRefusal> {
+        self.check_records().map_err(ApplyRefusal::Journal)?;
+        self.clear_doubt_about_journal(&order.request).map_err(ApplyRefusal::Journal)?;
         let (facts, _) = self.progress(&order.request.origins);
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, mut document, mut warnings, done_before } = order;
@@ -199,7 +201,7 @@ impl Shared {
         ended.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
-        if facts.hash != request.hash {
+        if facts.hash != request.hash || !self.journal(|journal| journal.is_intact()) {
             let former = self.lock().run.clone();
             warnings.extend(former.iter().flat_map(|run| plan::left_over(&facts, run.steps(), &document)));
             let opening = Opening {

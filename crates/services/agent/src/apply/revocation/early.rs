@@ -14,6 +14,7 @@ use crate::apply::removal::List;
 use crate::apply::steps::undo::Assessment;
 use crate::apply::steps::{StepError, has_shared_keys};
 use crate::apply::{Applier, ApplyRefusal, Shared, plan};
+use crate::node::records::{self, DamagedRecords, Loss};
 
 const FILE: &str = "revoked.json";
 
@@ -50,8 +51,9 @@ impl Applier {
         let run = shared.lock().run.clone();
         let old = run.as_ref().map(|run| run.steps()).unwrap_or_default();
 
-        let problems =
+        let mut problems =
             shared.revoke_early(old, &new, &request.login).await.unwrap_or_else(|error| vec![error.one_line()]);
+        problems.extend(shared.require_known_access().err());
         // They would be reported with the next step.
         shared.machine.take_warnings();
         if problems.is_empty() {
@@ -167,11 +169,17 @@ impl Shared {
         Ok(())
     }
 
+    /// A mark that cannot be read says that no revocation is complete.
     fn mark(&self) -> Option<Mark> {
-        Some(serde_json::from_slice(&fs_err::read(self.folder.join(FILE)).ok()?).unwrap_or_default())
+        let path = self.folder.join(FILE);
+        let replace = |damaged: &[u8]| {
+            DamagedRecords::beside(&path).keep_copy(&path, damaged, Loss::Other)?;
+            self.write_mark(&Mark::default()).map(|()| Some(Mark::default()))
+        };
+        records::read_or_repair(&path, records::parse_json, replace).unwrap_or_else(|_| Some(Mark::default()))
     }
 
     fn write_mark(&self, mark: &Mark) -> io::Result<()> {
-        muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(mark)?, 0o600)
+        records::write(&self.folder.join(FILE), mark)
     }
 }

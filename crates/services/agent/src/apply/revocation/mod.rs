@@ -1,5 +1,6 @@
 //! Ends the access of users that a document no longer mentions, and reports that as a step.
 
+mod damage;
 mod early;
 mod people;
 mod reserve;
@@ -17,11 +18,11 @@ use super::step_runner::{Mode, Stop, Worker};
 use super::steps::{Grants, StepError, look_up_accounts};
 
 /// The name of the step in progress reports; it is not part of the document.
-const STEP: &str = "access";
+pub(super) const STEP: &str = "access";
 
 impl Shared {
     pub(super) fn grants(&self) -> Grants<'_> {
-        Grants { machine: &self.machine, path: &self.grants }
+        Grants { machine: &self.machine, path: &self.grants, document: self }
     }
 
     /// Only a node that has given access needs the space to end it.
@@ -65,7 +66,12 @@ impl Worker {
             let detail = format!("revoked: {}", lines.join(", "));
             self.run.ended(self.start_access(), StepOutcome::Done, duration_ms, Some(detail));
         }
-        Ok(())
+        self.require_known_access()
+    }
+
+    /// A run must not succeed while a damaged record may hide access.
+    pub(super) fn require_known_access(&self) -> Result<(), Stop> {
+        self.shared.require_known_access().map_err(|message| self.fail_access_with(0, message))
     }
 
     /// Runs the edited steps of the `holders` of access, which may take a key or a rule away, and then the revocations.
@@ -108,7 +114,11 @@ impl Worker {
     }
 
     fn fail_access(&self, duration_ms: u64, error: &StepError) -> Stop {
-        let failure = Failure { exit_code: None, message: error.one_line(), last_lines: Vec::new() };
+        self.fail_access_with(duration_ms, error.one_line())
+    }
+
+    fn fail_access_with(&self, duration_ms: u64, message: String) -> Stop {
+        let failure = Failure { exit_code: None, message, last_lines: Vec::new() };
         self.run.failed(self.start_access(), duration_ms, failure);
         Stop
     }

@@ -14,6 +14,7 @@ use crate::apply::request::blocking;
 use crate::apply::steps::kinds::users::key_files::{self, KeyRemoval};
 use crate::apply::steps::kinds::users::{key_list, people};
 use crate::apply::{Applier, ApplyRefusal, Shared};
+use crate::node::records::{self, Loss};
 
 const FILE: &str = "ended.json";
 const INTERRUPTED: &str = "the node has not finished ending it";
@@ -69,12 +70,11 @@ impl Shared {
 
     /// The owner sends a lost list again.
     fn ended(&self) -> Stored {
-        let text = fs_err::read(self.folder.join(FILE)).unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_default()
+        records::read_or_set_aside(&self.folder.join(FILE), Loss::Other).ok().flatten().unwrap_or_default()
     }
 
     fn store_ended(&self, stored: &Stored) -> io::Result<()> {
-        muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(stored)?, 0o600)
+        records::write(&self.folder.join(FILE), stored)
     }
 
     /// Those that may belong to a directory, and have keys here.

@@ -1,8 +1,10 @@
 //! Stores the access that documents have given to users, and revokes what the current one no longer mentions.
 //!
 //! The list has a line for each grant, which is written before the access is given and removed after it has ended. Plans read it.
+//! A damaged list is rebuilt from the node's document.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -14,13 +16,23 @@ use super::context::Machine;
 use super::directory::{look_up, unavailable_directory};
 use super::kinds::users;
 use super::undo::Ledger;
-use super::{StepError, files};
+use super::{StepError, files, grant_list};
 use crate::apply::subprocess;
+use crate::node::records::{self, DamagedRecords, Loss};
 
 /// The list of a node.
 pub(crate) struct Grants<'a> {
     pub(crate) machine: &'a Machine,
     pub(crate) path: &'a Path,
+    pub(crate) document: &'a dyn StoredDocument,
+}
+
+/// The document that a node has, from which a lost list is rebuilt.
+pub(crate) trait StoredDocument: Sync {
+    fn given_access(&self) -> BTreeSet<Grant>;
+
+    /// Whether it has succeeded, so that the access of all earlier documents has ended.
+    fn has_succeeded(&self) -> bool;
 }
 
 impl Grants<'_> {
@@ -124,16 +136,46 @@ impl Grants<'_> {
     }
 
     pub(crate) fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
-        match fs_err::read_to_string(self.path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
-            text => Ok(text.map_err(StepError::read(self.path))?.lines().filter_map(Grant::parse).collect()),
-        }
+        let read = || match records::read_or_repair(self.path, grant_list::parse, |damaged| self.repair(damaged))? {
+            Some(list) => Ok(list),
+            // The list is written before the first step that gives access.
+            None if self.document.has_succeeded() => self.rebuild(BTreeSet::new()),
+            None => Ok(BTreeSet::new()),
+        };
+        read().map_err(StepError::read(self.path))
     }
 
-    pub(crate) fn write(&self, grants: &BTreeSet<Grant>) -> Result<(), StepError> {
-        let text: String = grants.iter().map(|grant| grant.line() + "\n").collect();
+    fn repair(&self, damaged: &[u8]) -> io::Result<Option<BTreeSet<Grant>>> {
+        tracing::warn!(record = %self.path.display(), "rebuilding a damaged record");
+        if !self.document.has_succeeded() {
+            DamagedRecords::beside(self.path).keep_copy(self.path, damaged, Loss::Access)?;
+        }
+        self.rebuild(grant_list::whole_lines(damaged)).map(Some)
+    }
+
+    fn rebuild(&self, mut list: BTreeSet<Grant>) -> io::Result<BTreeSet<Grant>> {
+        list.extend(possibly_given(self.machine, self.document.given_access()).map_err(io::Error::other)?);
+        if !list.is_empty() || self.path.exists() {
+            self.write(&list).map_err(io::Error::other)?;
+        }
+        Ok(list)
+    }
+
+    fn write(&self, grants: &BTreeSet<Grant>) -> Result<(), StepError> {
+        let text = grant_list::text(grants);
         muster_stdx::write_atomic(self.path, text.as_bytes(), 0o600).map_err(StepError::write(self.path))
     }
+}
+
+/// Leaves out the memberships that an existing host had before, from the grants of a document that has been applied.
+pub(crate) fn possibly_given(machine: &Machine, mut grants: BTreeSet<Grant>) -> Result<BTreeSet<Grant>, StepError> {
+    let Some(ledger) = Ledger::of(machine).filter(|_| !grants.is_empty()) else { return Ok(grants) };
+    let accounts = Accounts::load(machine)?;
+    grants.retain(|Grant { user, kind }| match kind {
+        GrantKind::Group(group) if accounts.group.has_member(group, user) => ledger.has_added_member(group, user),
+        _ => true,
+    });
+    Ok(grants)
 }
 
 async fn revoke(machine: &Machine, Grant { user, kind }: &Grant, given: &BTreeSet<Grant>) -> Result<(), StepError> {

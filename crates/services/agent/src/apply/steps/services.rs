@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::undo::Ledger;
 use crate::apply::subprocess;
+use crate::node::records::{self, Loss};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Kept {
@@ -24,8 +25,7 @@ struct Kept {
 
 impl Kept {
     fn read(path: &Path, document: &str) -> Self {
-        let kept: Self =
-            fs_err::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let kept: Self = records::read_or_set_aside(path, Loss::Other).ok().flatten().unwrap_or_default();
         if kept.document == document {
             kept
         } else {
@@ -57,7 +57,7 @@ pub(in crate::apply) fn note(
         }
         kept.services.insert(unit.name);
     }
-    muster_stdx::write_atomic(path, &serde_json::to_vec(&kept)?, 0o600)
+    records::write(path, &kept)
 }
 
 /// Services that were running when this document was done but are stopped or disabled now.

@@ -3,6 +3,7 @@
 mod commands;
 mod contract;
 mod crash;
+mod damage;
 mod day_two;
 mod limits;
 mod preview;

@@ -16,6 +16,7 @@ use muster_api::{ApplyRequest, ConfigPhase, TrialOrder, TrialRequest, TrialStage
 use super::removal::List;
 use super::request::blocking;
 use super::{Applier, ApplyRefusal, Shared};
+use crate::node::records::{self, DamagedRecords, Loss};
 use stored::{Configuration, Trial};
 
 /// How long an answer waits for the end of a revert.
@@ -113,7 +114,7 @@ impl Shared {
     fn begin_trial(&self, mut terms: TrialTerms) -> io::Result<()> {
         let stage = self.trial.stage();
         let current = self.complete_configuration()?;
-        let earlier = self.trial.read()?.filter(|earlier| {
+        let earlier = self.trial.read_earlier()?.filter(|earlier| {
             let has_returned = current.as_ref().is_some_and(|it| it.request.hash == earlier.former.request.hash);
             !has_returned && (terms.continues || stage == TrialStage::Open)
         });
@@ -121,7 +122,7 @@ impl Shared {
         if let Err(error) = self.note_units(earlier.is_some()) {
             // The edit may be the one that repairs systemd.
             tracing::warn!(%error, "cannot record the state of the units");
-            stored::remove(&self.folder.join(stored::UNITS_FILE))?;
+            records::remove(&self.folder.join(stored::UNITS_FILE))?;
         }
         let former = match (earlier, current) {
             (Some(earlier), _) => {
@@ -137,24 +138,39 @@ impl Shared {
         self.trial.begin(&Trial { terms, former })
     }
 
-    /// The current configuration, unless it has failed or is unfinished.
+    /// The current configuration, unless it has failed, is unfinished, or has lost its document.
     fn complete_configuration(&self) -> io::Result<Option<Configuration>> {
         let facts = self.facts(Clone::clone);
         if !matches!(facts.finished, Some((ConfigPhase::Done, _))) {
             return Ok(None);
         }
+        let document = match self.journal(|journal| journal.document()) {
+            Err(error) if records::is_damage(&error) => {
+                let path = self.folder.join(super::journal::FILE);
+                DamagedRecords::beside(&path).keep_copy(&path, &fs_err::read(&path)?, Loss::Other)?;
+                return Ok(None);
+            }
+            document => document?,
+        };
+        let list = List::read(&self.folder)?;
+        let lacks_origins = list.lacks_origins();
+        let mut origins = list.origins_for_return();
+        if lacks_origins {
+            origins.data = self.data.declared();
+        }
+
         let request = ApplyRequest {
             generation: facts.generation,
             hash: facts.hash,
-            document: self.journal(|journal| journal.document())?,
+            document,
             step_timeout_ms: facts.step_timeout.and_then(|limit| limit.as_millis().try_into().ok()),
             reload: false,
-            origins: List::read(&self.folder)?.origins_for_return(),
+            origins,
             is_on_trial: false,
             withholds_access: true,
             offered_sources: Vec::new(),
             lineage: None,
         };
-        Ok(Some(Configuration { request, done: facts.done.into_values().collect() }))
+        Ok(Some(Configuration { request, done: facts.done.into_values().collect(), lacks_origins }))
     }
 }

@@ -10,12 +10,14 @@ use muster_stdx::chain;
 use muster_types::shell::quote;
 use tokio::time::Instant;
 
-use super::stored::{Trial, remove};
+use super::stored::Trial;
 use crate::apply::journal::Done;
 use crate::apply::progress::Run;
+use crate::apply::removal::List;
 use crate::apply::steps::holds;
 use crate::apply::subprocess::run_briefly;
 use crate::apply::{ApplyRefusal, Shared};
+use crate::node::records::remove;
 
 const SCRIPT_LIMIT: Duration = Duration::from_mins(10);
 const LOG_FILE: &str = "reverted.log";
@@ -160,9 +162,15 @@ impl Shared {
         if let Some(resumed) = self.current().filter(|run| run.hash() == former.request.hash) {
             resumed.finished().await;
         }
+        let mut request = former.request.clone();
+        if former.lacks_origins {
+            // Otherwise all units and ports of recipes would count as additions of the edit.
+            request.origins = List::read(&self.folder).map_err(|error| error.to_string())?.origins_for_return();
+            request.origins.held.clear();
+        }
         let run = loop {
             let turn = self.orders.lock().await;
-            let begun = self.return_to(former.request.clone(), former.done.clone()).await;
+            let begun = self.return_to(request.clone(), former.done.clone()).await;
             drop(turn);
             match begun {
                 // An installation of packages is not interrupted, and has its own time limit.

@@ -4,11 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_api::{ApplyRequest, TrialStage, TrialTerms};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::apply::journal::Done;
+use crate::node::records::{self, Loss, remove};
 
 const TRIAL_FILE: &str = "trial.json";
 /// Exists once the trial has left the stage `Open`. It is small, so that a nearly full disk has room for it.
@@ -26,6 +26,9 @@ pub(super) struct Trial {
 pub(super) struct Configuration {
     pub(super) request: ApplyRequest,
     pub(super) done: Vec<Done>,
+    /// The node had lost the origins of the document, so the request has only those of its data.
+    #[serde(default)]
+    pub(super) lacks_origins: bool,
 }
 
 #[derive(Debug)]
@@ -37,10 +40,10 @@ pub(in crate::apply) struct TrialStore {
 
 impl TrialStore {
     pub(in crate::apply) fn open(folder: &Path) -> Self {
-        let stage = match read(&folder.join(STAGE_FILE)) {
+        let stage = match records::read(&folder.join(STAGE_FILE)) {
             _ if !folder.join(TRIAL_FILE).exists() => TrialStage::Absent,
             Ok(stage) => stage.unwrap_or(TrialStage::Open),
-            Err(error) => TrialStage::Refused(format!("cannot read {STAGE_FILE}: {error}")),
+            Err(error) => TrialStage::Refused(format!("cannot read its stage: {error}")),
         };
         Self { folder: folder.to_owned(), stage: watch::Sender::new(stage) }
     }
@@ -50,11 +53,16 @@ impl TrialStore {
     }
 
     pub(super) fn read(&self) -> io::Result<Option<Trial>> {
-        read(&self.folder.join(TRIAL_FILE))
+        records::read(&self.folder.join(TRIAL_FILE))
+    }
+
+    /// For a new trial, which can do without a damaged one.
+    pub(super) fn read_earlier(&self) -> io::Result<Option<Trial>> {
+        records::read_or_set_aside(&self.folder.join(TRIAL_FILE), Loss::Other)
     }
 
     pub(super) fn begin(&self, trial: &Trial) -> io::Result<()> {
-        muster_stdx::write_atomic(&self.folder.join(TRIAL_FILE), &serde_json::to_vec(trial)?, 0o600)?;
+        records::write(&self.folder.join(TRIAL_FILE), trial)?;
         remove(&self.folder.join(STAGE_FILE))?;
         self.stage.send_replace(TrialStage::Open);
         Ok(())
@@ -65,7 +73,7 @@ impl TrialStore {
     }
 
     pub(super) fn enter(&self, stage: TrialStage) -> io::Result<()> {
-        muster_stdx::write_atomic(&self.folder.join(STAGE_FILE), &serde_json::to_vec(&stage)?, 0o600)?;
+        records::write(&self.folder.join(STAGE_FILE), &stage)?;
         self.stage.send_replace(stage);
         Ok(())
     }
@@ -84,20 +92,5 @@ impl TrialStore {
         self.stage.send_replace(TrialStage::Absent);
         remove(&self.folder.join(UNITS_FILE))?;
         remove(&self.folder.join(STAGE_FILE))
-    }
-}
-
-/// `None` if the file does not exist.
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    match fs_err::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        text => Ok(Some(serde_json::from_slice(&text?)?)),
-    }
-}
-
-pub(super) fn remove(path: &Path) -> io::Result<()> {
-    match fs_err::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
     }
 }

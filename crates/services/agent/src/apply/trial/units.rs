@@ -7,9 +7,10 @@ use std::time::Duration;
 use muster_api::{TouchedUnit, TouchedUnits, TrialStage};
 use serde::{Deserialize, Serialize};
 
-use super::stored::{UNITS_FILE, read};
+use super::stored::UNITS_FILE;
 use crate::apply::Shared;
 use crate::apply::steps::{Machine, systemd};
+use crate::node::records::{self, Loss};
 
 const ALL: [&str; 4] = ["*.service", "*.socket", "*.timer", "*.path"];
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,InvocationID,StateChangeTimestampMonotonic,NRestarts,ExecMainStatus,TriggeredBy,DropInPaths";
@@ -165,11 +166,11 @@ impl Shared {
     }
 
     fn unit_record(&self) -> io::Result<Option<Record>> {
-        read(&self.folder.join(UNITS_FILE))
+        records::read_or_set_aside(&self.folder.join(UNITS_FILE), Loss::Other)
     }
 
     fn write_unit_record(&self, record: &Record) -> io::Result<()> {
-        muster_stdx::write_atomic(&self.folder.join(UNITS_FILE), &serde_json::to_vec(record)?, 0o600)
+        records::write(&self.folder.join(UNITS_FILE), record)
     }
 }
 

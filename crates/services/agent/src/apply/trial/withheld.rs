@@ -7,14 +7,20 @@ use std::time::Duration;
 use muster_api::OwnerLogin;
 use muster_cloudinit::{Step, Withheld};
 
-use super::stored::{read, remove};
 use crate::apply::{ApplyRefusal, Shared};
+use crate::node::records::{self, DamagedRecords, Loss};
 
 const FILE: &str = "withheld.json";
 
 impl Shared {
+    /// A damaged record stays, so that no former configuration returns until the owner applies a file.
     pub(in crate::apply) fn withheld(&self) -> io::Result<Withheld> {
-        Ok(read(&self.folder.join(FILE))?.unwrap_or_default())
+        let path = self.folder.join(FILE);
+        let refuse = |damaged: &[u8]| {
+            DamagedRecords::beside(&path).keep_copy(&path, damaged, Loss::Other)?;
+            Err(records::damage(&path))
+        };
+        Ok(records::read_or_repair(&path, records::parse_json, refuse)?.unwrap_or_default())
     }
 
     /// Adds what the `new` steps end to the withheld access, apart from the owner's way in.
@@ -39,11 +45,11 @@ impl Shared {
         if ended.is_empty() {
             return Ok(());
         }
-        muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(&ended)?, 0o600)
+        records::write(&self.folder.join(FILE), &ended)
     }
 
     pub(in crate::apply) fn end_withholding(&self) -> io::Result<()> {
-        remove(&self.folder.join(FILE))
+        records::remove(&self.folder.join(FILE))
     }
 
     /// Ends the withheld access that files and settings of accounts give. The caller holds the lock for orders.

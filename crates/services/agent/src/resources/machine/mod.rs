@@ -108,6 +108,9 @@ impl StatusPart for Machine {
         };
         faults.extend(raid::faults(&read("/proc/mdstat").unwrap_or_default()));
         faults.extend(self.clock_fault());
+        faults.extend(
+            self.applier.damaged_records().unwrap_or_else(|error| Some(unobserved("records", &error.to_string()))),
+        );
         let health = MachineHealth { now: Timestamp::now(), faults };
         status.parts.insert(MACHINE_PART.to_owned(), serde_json::json!(health));
     }

@@ -43,6 +43,9 @@ impl Subject<'_> {
                     .with_remedy(format!("copy its data and replace the disk; {details} has the details"))
             }
             MachineFault::UnsynchronisedClock => self.of_clock("its clock is not synchronised".to_owned()),
+            MachineFault::DamagedRecords { names, folders, may_hide_access } => {
+                self.of_records(names, folders, *may_hide_access)
+            }
             MachineFault::Unobserved { subject, reason } => self
                 .warning(ResourceKind::Host, subject, format!("its {subject} cannot be observed: {reason}"))
                 .with_remedy(format!("look for the cause with {}", self.exec("journalctl -n 30 -p warning"))),
@@ -53,6 +56,19 @@ impl Subject<'_> {
     pub(super) fn of_clock_offset(self, offset: SignedDuration) -> Condition {
         let direction = if offset.is_negative() { "behind" } else { "ahead of" };
         self.of_clock(format!("its clock is {} s {direction} that of this machine", offset.as_secs().abs()))
+    }
+
+    fn of_records(self, names: &[String], folders: &[String], may_hide_access: bool) -> Condition {
+        let (effect, check) = if may_hide_access {
+            ("access that should have ended may remain", "its disk, users, groups, keys and sudo rules")
+        } else {
+            ("it may not undo what they have listed", "its disk")
+        };
+        let cause = format!("the agent has found damaged records ({}), so {effect}", names.join(", "));
+        let folders: Vec<String> = folders.iter().map(|folder| quote(folder)).collect();
+        let delete = self.exec(&format!("rm -r {}", folders.join(" ")));
+        let remedy = format!("check {check}; then run {delete} and `muster up -c {}`", self.cluster);
+        failed_if(may_hide_access, self.warning(ResourceKind::Host, "records", cause).with_remedy(remedy))
     }
 
     fn of_clock(self, cause: String) -> Condition {

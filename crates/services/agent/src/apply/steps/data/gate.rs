@@ -27,8 +27,9 @@ impl Worker {
     /// Gives the units of the document their guards. After a boot, those alone protect the data.
     pub(in crate::apply) async fn declare_data(&self) -> Result<Gate, Stop> {
         let observer = Arc::clone(&self.shared.data);
-        // The removals report a list that cannot be read.
-        let Ok(origins) = List::read(&self.shared.folder).map(List::into_origins) else { return Ok(Gate::default()) };
+        // The removals report a list that cannot be read. Without its origins, the guards stay as they are.
+        let list = List::read(&self.shared.folder).ok().filter(|list| !list.lacks_origins());
+        let Some(origins) = list.map(List::into_origins) else { return Ok(Gate::default()) };
         if self.mode == Mode::Boot
             || origins.data.is_empty() && !observer.script.exists() && observer.record().declared.is_empty()
         {

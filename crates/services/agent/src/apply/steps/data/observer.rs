@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use muster_api::data::{DataProblem, DataReport, DataState};
-use muster_stdx::write_atomic;
+use muster_api::data::{DataProblem, DataReport, DataState, LastingData};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -16,6 +15,7 @@ use super::place::{Finding, Place};
 use super::record::Record;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::systemd;
+use crate::node::records::{self, Loss};
 
 /// Work on the disks that takes longer makes the data unknown.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ impl DataObserver {
     /// A damaged record leaves the guards as they are, until the next `up` brings the owner's copy.
     pub(in crate::apply) fn open(machine: Machine, folder: &Path) -> Arc<Self> {
         let file = folder.join("data.json");
-        let record = fs_err::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let record = records::read_or_set_aside(&file, Loss::Other).ok().flatten().unwrap_or_default();
         Arc::new(Self {
             machine,
             file,
@@ -62,6 +62,10 @@ impl DataObserver {
         Arc::clone(&self.state.lock().record)
     }
 
+    pub(in crate::apply) fn declared(&self) -> Vec<LastingData> {
+        self.record().declared.clone()
+    }
+
     /// Changes the record, and makes the guards match it. Blocks.
     pub(super) fn update(&self, change: impl FnOnce(&mut Record)) -> io::Result<()> {
         let _writing = self.writing.lock();
@@ -70,7 +74,7 @@ impl DataObserver {
         change(&mut record);
         Guards::of(&self.machine, &record, &self.script).install()?;
         if record != *before {
-            write_atomic(&self.file, &serde_json::to_vec(&record)?, 0o600)?;
+            records::write(&self.file, &record)?;
             self.state.lock().record = Arc::new(record);
         }
         Ok(())

@@ -42,11 +42,18 @@ impl Ledger<'_> {
 
     /// The caller holds the lock of the account files.
     pub(crate) fn undo_password(&self, user: &str) -> Result<(), StepError> {
+        self.require_known_field(SHADOW, user, HASH)?;
         let mut changes = Vec::new();
         for index in [HASH, LAST_CHANGE] {
             changes.extend(self.get(&field_key(SHADOW, user, index))?);
         }
         self.undo_accounts(&changes)
+    }
+
+    /// Without its records, a value of the cluster would look like somebody else's, and stay.
+    pub(super) fn require_known_field(&self, file: &str, user: &str, index: usize) -> Result<(), StepError> {
+        self.require_undamaged(&Account::User(user.to_owned()).key())?;
+        self.require_undamaged(&field_key(file, user, index))
     }
 
     /// Names the created users who can still log in with a password.

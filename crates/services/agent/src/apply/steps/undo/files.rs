@@ -246,7 +246,11 @@ impl Ledger<'_> {
         if file.original.is_none() || file.written.is_none() {
             return Ok(None);
         }
-        let saved = self.save(&file.path, &self.backup(&file.key())?)?;
+        let backup = self.backup(&file.key())?;
+        if !file.is_original(&backup) {
+            return Ok(None);
+        }
+        let saved = self.save(&file.path, &backup)?;
         Ok(Some(format!("the version from before the cluster is {}", saved.display())))
     }
 
@@ -309,6 +313,9 @@ impl Ledger<'_> {
         }
         if is_written && !(is_shared && file.found_written) {
             content = self.backup(&file.key())?;
+            if !file.is_original(&content) {
+                return Ok(Some("the backup of its earlier content is damaged"));
+            }
         }
         // What remains of the cluster's content may be secret.
         if !is_changed && (is_intact || file.is_original(&content)) {

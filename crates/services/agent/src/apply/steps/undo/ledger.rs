@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_stdx::{create_private_dir, write_atomic, write_whole};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, digest};
@@ -11,6 +12,7 @@ use super::file_systems::FileSystems;
 use super::file_user::FileUser;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::Machine;
+use crate::node::records::{self, DamagedRecords, Loss};
 
 /// The provider's folder, which only existing hosts have.
 pub(crate) const HOME: &str = "/var/lib/muster-host";
@@ -63,17 +65,53 @@ impl<'a> Ledger<'a> {
     }
 
     pub(super) fn get(&self, key: &str) -> Result<Option<Change>, StepError> {
-        Ok(read_entry(&self.path(key, "json"))?.map(|entry| entry.change))
+        Ok(self.entry(&self.path(key, "json"))?.map(|entry| entry.change))
     }
 
     pub(crate) fn put(&self, change: Change) -> Result<(), StepError> {
         let _own = FileUser::own();
         let path = self.path(&change.key(), "json");
-        let order = match read_entry(&path)? {
+        let order = match self.entry(&path)? {
             Some(entry) => entry.order,
             None => self.next_order()?,
         };
         self.write_json(&path, &Entry { order, change })
+    }
+
+    fn entry(&self, path: &Path) -> Result<Option<Entry>, StepError> {
+        self.read_json(path, path)
+    }
+
+    /// A damaged record is set aside under the file name of `name`.
+    pub(super) fn read_json<T: DeserializeOwned>(&self, path: &Path, name: &Path) -> Result<Option<T>, StepError> {
+        let _own = FileUser::own();
+        let set_aside = |_: &[u8]| {
+            // The next record of that file would replace its backup with what the cluster has written.
+            let backup = path.with_extension("original");
+            if backup.is_file() {
+                let name = Path::new(backup.file_name().unwrap_or_default());
+                self.save(name, &fs_err::read(&backup)?).map_err(io::Error::other)?;
+            }
+            self.damaged_records().take_as(path, name, Loss::Other).map(|()| None)
+        };
+        records::read_or_repair(path, records::parse_json, set_aside).map_err(StepError::read(path))
+    }
+
+    pub(crate) fn damaged_records(&self) -> DamagedRecords {
+        DamagedRecords::of(&self.folder)
+    }
+
+    /// Fails if the record with this key was damaged, until somebody has deleted its remains.
+    pub(super) fn require_undamaged(&self, key: &str) -> Result<(), StepError> {
+        self.get(key)?;
+        let _own = FileUser::own();
+        let path = self.path(key, "json");
+        let damaged = self.damaged_records();
+        if !damaged.has(&path, Loss::Other) {
+            return Ok(());
+        }
+        let remedy = format!("check the account by hand, then delete {} on the node", damaged.folder().display());
+        Err(StepError::read(&path)(io::Error::other(format!("this record of `{key}` was damaged; {remedy}"))))
     }
 
     pub(super) fn write_json(&self, path: &Path, value: &impl Serialize) -> Result<(), StepError> {
@@ -113,7 +151,7 @@ impl<'a> Ledger<'a> {
     fn entries(&self) -> Result<Vec<Entry>, StepError> {
         let mut entries = Vec::new();
         for path in self.paths()? {
-            entries.extend(read_entry(&path)?);
+            entries.extend(self.entry(&path)?);
         }
         entries.sort_by_key(|entry| entry.order);
         Ok(entries)
@@ -158,19 +196,6 @@ impl<'a> Ledger<'a> {
         let relative = path.strip_prefix(self.machine.root()).unwrap_or(path).iter();
         let relative: PathBuf = relative.filter(|name| *name != ".." && *name != "/").collect();
         Ok(folder.join(relative).join(&digest[..12]))
-    }
-}
-
-fn read_entry(path: &Path) -> Result<Option<Entry>, StepError> {
-    read_json(path)
-}
-
-pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, StepError> {
-    let _own = FileUser::own();
-    match fs_err::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Ok(text) if text.is_empty() => Ok(None),
-        text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(StepError::read(path)),
     }
 }
 

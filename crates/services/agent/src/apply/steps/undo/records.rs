@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::ledger::{Ledger, read_json};
+use super::ledger::Ledger;
 use crate::apply::steps::undo::digest;
 use crate::apply::steps::{StepError, files};
 
@@ -16,7 +16,8 @@ impl Ledger<'_> {
     }
 
     pub(in crate::apply) fn record<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StepError> {
-        read_json(&self.record_folder(key).join("record.json"))
+        let folder = self.record_folder(key);
+        self.read_json(&folder.join("record.json"), &folder)
     }
 
     pub(in crate::apply) fn put_record(&self, key: &str, record: &impl Serialize) -> Result<(), StepError> {

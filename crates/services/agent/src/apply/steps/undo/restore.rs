@@ -73,6 +73,9 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
         ledger.undo_accounts(&changes)?;
     }
     restored.note(ledger.remaining_passwords(&changes)?);
+    let damaged = ledger.damaged_records();
+    let lost = damaged.list().map_err(StepError::read(damaged.folder()))?.len();
+    restored.note((lost > 0).then(|| format!("the changes whose records were damaged ({lost})")));
     let paths: Vec<&Path> = changes.iter().filter_map(Change::path).collect();
     reload_daemons(machine, &paths).await;
     Ok(Some(restored))

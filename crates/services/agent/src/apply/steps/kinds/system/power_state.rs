@@ -16,6 +16,7 @@ use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::subprocess;
+use crate::node::records::{self, Loss};
 
 /// A scheduled reboot or shutdown. It is stored on disk, so that it also happens if the agent restarts. A reboot before its
 /// time cancels it, as with a scheduled `shutdown`.
@@ -87,8 +88,8 @@ impl PowerDue {
 
     /// The action scheduled by an earlier process of the agent in this boot; one from an earlier boot is deleted.
     pub(in crate::apply) fn read(path: &Path, boot: &str) -> Option<Self> {
-        let due: Option<Self> = serde_json::from_slice(&fs_err::read(path).ok()?).ok();
-        let due = due.filter(|due| due.boot == boot);
+        let due: Self = records::read_or_set_aside(path, Loss::Other).ok()??;
+        let due = Some(due).filter(|due| due.boot == boot);
         if due.is_none() {
             fs_err::remove_file(path).ok();
         }
@@ -103,14 +104,10 @@ impl PowerDue {
     pub(in crate::apply) async fn act(self, machine: &Machine, path: &Path) -> Result<(), StepError> {
         let left = self.left().map_err(StepError::Power)?;
         if !left.is_zero() {
-            let text = serde_json::to_vec(&self).map_err(|error| StepError::Power(error.into()))?;
-            muster_stdx::write_atomic(path, &text, 0o600).map_err(StepError::Power)?;
+            records::write(path, &self).map_err(StepError::Power)?;
             tokio::time::sleep(left).await;
         }
-        match fs_err::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(StepError::Power(error)),
-            _ => {}
-        }
+        records::remove(path).map_err(StepError::Power)?;
         if machine.is_live() { change(machine, &self.verb) } else { Ok(()) }
     }
 }

@@ -23,6 +23,9 @@ impl Undoer<'_> {
         let (file, index) = place(field);
         let table = Table::load(self.machine, file, 0o600)?;
         let Some(current) = table.field(user, index) else { return Ok(Assessment::Gone) };
+        if matches!(field, AccountField::Password | AccountField::PrimaryGroup) {
+            ledger.require_known_field(file, user, index)?;
+        }
 
         let is_own = if field == AccountField::Password {
             ledger.field(file, user, index)?.is_some_and(|hash| earlier_hash(&hash, current.as_bytes()).is_some())

@@ -1,5 +1,7 @@
 //! Holds what all parts of the agent share: the node with its certificate and folders, background tasks, and limits.
 
+pub(crate) mod records;
+
 use std::path::PathBuf;
 
 use muster_stdx::Supervisor;
