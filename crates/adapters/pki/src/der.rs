@@ -1,7 +1,10 @@
 //! Splits and joins DER values, and converts them to and from PEM.
 
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use muster_types::text::{self, NotText};
 
 pub(crate) const BIT_STRING: u8 = 0x03;
 pub(crate) const OCTET_STRING: u8 = 0x04;
@@ -64,16 +67,25 @@ pub(crate) fn from_pem(text: &str, label: &str) -> Vec<Vec<u8>> {
 
 /// The values in a file, which is PEM with one of these labels, or DER.
 pub(crate) fn from_file(bytes: &[u8], labels: &[&str]) -> Vec<Vec<u8>> {
-    if Value::read(bytes).is_some_and(|value| value.tag == SEQUENCE && value.raw.len() == bytes.len()) {
+    if is_der(bytes) {
         return vec![bytes.to_vec()];
     }
     let text = text_of(bytes);
     labels.iter().flat_map(|label| from_pem(&text, label)).collect()
 }
 
-/// The ASCII characters of a file, which may have a byte order mark, or be in UTF-16 as from PowerShell.
+/// Checks that a file is DER or text. Other files count as empty.
+pub fn check_encoding(path: &Path, bytes: &[u8]) -> Result<(), NotText> {
+    if is_der(bytes) { Ok(()) } else { text::decode(&path.display(), bytes).map(drop) }
+}
+
+fn is_der(bytes: &[u8]) -> bool {
+    Value::read(bytes).is_some_and(|value| value.tag == SEQUENCE && value.raw.len() == bytes.len())
+}
+
+/// Empty for DER, and for what [`check_encoding`] refuses.
 pub(crate) fn text_of(bytes: &[u8]) -> String {
-    bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte)).collect()
+    text::decode(&"", bytes).unwrap_or_default()
 }
 
 /// All PEM blocks with this label.
@@ -108,6 +120,9 @@ mod tests {
         let utf16: Vec<u8> = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         for file in [pem.as_bytes(), format!("\u{feff}{pem}").as_bytes(), &utf16] {
             assert_eq!(from_file(file, &["X"]), [[1; 100]]);
+            check_encoding(Path::new("ca.pem"), file).unwrap();
         }
+        let error = check_encoding(Path::new("ca.pem"), b"Subject: K\xf6ln\n").unwrap_err();
+        assert_eq!(error.to_string(), "ca.pem is not UTF-8 in line 1, column 11");
     }
 }

@@ -24,7 +24,7 @@ mod token;
 pub use authority::rotation::{Rotation, RotationStage};
 pub use authority::{Authority, Identity};
 pub use certificate::{OPERATOR_DAYS, Validity, certificate_serial};
-pub use der::pem_blocks;
+pub use der::{check_encoding, pem_blocks};
 pub use error::PkiError;
 pub use issued_nodes::revoked_of_nodes;
 pub use node::{NodeKey, is_trusted};

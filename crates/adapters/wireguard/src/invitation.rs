@@ -37,7 +37,7 @@ impl Token {
 
     /// Ignores white space, since mail programs break long lines.
     pub fn decode(text: &str) -> Result<Self, TunnelError> {
-        let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();
+        let text: String = text.split_whitespace().collect();
         let bytes = text.strip_prefix(PREFIX).and_then(|rest| URL_SAFE_NO_PAD.decode(rest).ok());
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or(TunnelError::Token)
     }

@@ -6,7 +6,8 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file::read::source;
-use muster_doc::{SourceMap, Tree, decode, parse_tagged};
+use muster_doc::{SourceMap, Tree, parse_tagged};
+use muster_types::text;
 use pretty_yaml::config::{FormatOptions, LanguageOptions, LayoutOptions};
 
 const WIDTH: usize = 120;
@@ -40,8 +41,7 @@ pub fn format_file(path: &Path) -> Result<FormattedFile, Failure> {
 pub fn check_file(path: &Path) -> Result<FormattedFile, Failure> {
     let source = source(Some(path), None)?;
     let name = source.path;
-    let original = decode(&source.text)
-        .ok_or_else(|| Failure::new(format!("{name} is not UTF-8"), "save the file as UTF-8", ExitStatus::BAD_FILE))?;
+    let original = text::decode(&name, &source.text)?;
     let text = formatted(&name, &original)?;
     let differs = text.as_bytes() != source.text;
     Ok(FormattedFile { name, text, differs })

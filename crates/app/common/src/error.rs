@@ -3,6 +3,7 @@
 use std::fmt;
 
 use muster_doc::{Diagnostic, SourceMap};
+use muster_types::text::NotText;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -143,6 +144,12 @@ impl From<std::io::Error> for Failure {
             _ => ExitStatus::FAILED,
         };
         Self::of(error, "", status)
+    }
+}
+
+impl From<NotText> for Failure {
+    fn from(error: NotText) -> Self {
+        Self::of(error, NotText::HINT, ExitStatus::BAD_FILE)
     }
 }
 

@@ -11,6 +11,7 @@ use muster_cluster::context::Context;
 use muster_transport::ControllerClient;
 use muster_transport::TransportError;
 use muster_types::Redacted;
+use muster_types::text;
 
 use crate::contexts::{Contexts, RemoteAccess};
 
@@ -104,7 +105,7 @@ pub async fn ask_fingerprint(host: &str, port: u16, context: &Context) -> Result
 }
 
 pub fn read_key(path: &Path) -> Result<Redacted<String>, Failure> {
-    let mut text = String::new();
-    fs_err::File::open(path)?.take(KEY_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(Redacted::new(text))
+    let mut bytes = Vec::new();
+    fs_err::File::open(path)?.take(KEY_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(Redacted::new(text::decode(&path.display(), &bytes)?))
 }

@@ -74,10 +74,9 @@ impl Diagnostic {
     pub fn explained(&self, sources: &SourceMap) -> String {
         let found = self.span.filter(|_| self.is_error()).and_then(|span| {
             let text = sources.get(span.source)?;
-            let first = text.len() - text.strip_prefix('\u{feff}').unwrap_or(text).len();
             let [from, at, to] =
                 [span.start.saturating_sub(SEARCHED_BYTES_MAX), span.start, span.start + SEARCHED_BYTES_MAX]
-                    .map(|offset| text.floor_char_boundary(offset.max(first)));
+                    .map(|offset| text.floor_char_boundary(offset));
             find_invisible(text[from..at].rsplit('\n').next()?).or_else(|| find_invisible(text[at..to].lines().next()?))
         });
         match found.map(|found| found.described()).filter(|name| !self.message.contains(name)) {

@@ -24,6 +24,6 @@ pub use report::{DiagnosticDocument, documents, report};
 pub use source::{SourceId, SourceMap, Span, Spanned};
 pub use tree::{Key, Node, Scalar, Style, Tree};
 pub use yaml::{
-    EXPANDED_BYTES_MAX, NODES_MAX, TEXT_BYTES_MAX, Tagged, comments, decode, parse, parse_bytes, parse_embedded,
+    EXPANDED_BYTES_MAX, NODES_MAX, TEXT_BYTES_MAX, Tagged, comments, decode_source, parse, parse_bytes, parse_embedded,
     parse_source, parse_tagged,
 };

@@ -155,14 +155,12 @@ fn utf_16_is_read_as_utf_8_is() {
     let text = "a: \u{fc}ber\r\n";
     let little = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let big = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect::<Vec<_>>();
-    for bytes in [&little, &big] {
+    let marked = format!("\u{feff}{text}").into_bytes();
+    for bytes in [&little, &big, &marked] {
         let (tree, diagnostics) = muster_doc::parse_bytes(&mut SourceMap::default(), "t.yaml", bytes);
         assert_eq!(diagnostics, Vec::new());
         assert_eq!(tree.unwrap().get("a").unwrap().as_str(), Some("\u{fc}ber"));
-        assert_eq!(muster_doc::decode(bytes).as_deref(), Some(text));
     }
-    assert_eq!(muster_doc::decode("\u{feff}a".as_bytes()).as_deref(), Some("a"));
-    assert_eq!(muster_doc::decode(b"\xff\xfe\x00"), None);
 }
 
 #[test]

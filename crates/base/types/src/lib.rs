@@ -15,6 +15,7 @@ mod redacted;
 mod resource;
 pub mod shell;
 mod size;
+pub mod text;
 pub mod upgrade;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};

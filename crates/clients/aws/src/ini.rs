@@ -5,6 +5,8 @@ use std::path::Path;
 
 use crate::AwsError;
 
+use muster_types::text;
+
 /// Keys are in lower case. An indented `b = 1` below `a =` has the key `a.b`. Quotes and `#` are part of values.
 pub(crate) type Section = BTreeMap<String, String>;
 
@@ -14,11 +16,11 @@ pub(crate) fn read(path: &Path) -> Result<BTreeMap<String, Section>, AwsError> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         bytes => bytes?,
     };
-    let text = muster_doc::decode(&bytes).unwrap_or_else(|| String::from_utf8_lossy(&bytes));
+    let text = text::decode(&path.display(), &bytes).map_err(std::io::Error::from)?;
     let mut sections: Vec<(String, Section)> = Vec::new();
     // The last key that is not nested, and its indentation.
     let mut outer: Option<(String, usize)> = None;
-    for (index, whole) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (index, whole) in text.lines().enumerate() {
         let wrong =
             |reason: &str| AwsError::Syntax { path: path.to_owned(), line: index + 1, reason: reason.to_owned() };
         let (line, indentation) = (whole.trim(), whole.len() - whole.trim_start().len());

@@ -7,6 +7,7 @@ use muster_doc::read::{Findings, MapReader};
 use muster_doc::{SourceMap, Tree, codes};
 use muster_provider::{Credentials, ProviderError};
 use muster_types::Redacted;
+use muster_types::text;
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
@@ -60,7 +61,7 @@ impl AuthData {
         let Some(root) = std::env::var_os(UPLOAD_ROOT) else { return Ok(()) };
         let is_sent = |path: &PathBuf| fs_err::canonicalize(path).is_ok_and(|path| path.starts_with(&root));
         let files = [self.find(), Self { file: None, resource: BTreeMap::new() }.find()].into_iter().flatten();
-        for tree in files.filter(|path| !is_sent(path)).filter_map(|path| parse(&fs_err::read(path).ok()?)) {
+        for tree in files.filter(|path| !is_sent(path)).filter_map(|path| parse(read(&path).ok()?)) {
             if self.entries(&tree).any(|entry| entry.get("endpoint").and_then(Tree::as_str) != Some(endpoint)) {
                 let message = format!("the controller's entry in {FILE} does not name the endpoint {endpoint}");
                 return Err(ProviderError::permanent("read the credentials", message)
@@ -94,8 +95,8 @@ impl AuthData {
             failed(format!("there is no {}", self.file.as_deref().unwrap_or(Path::new(FILE)).display()))
                 .hint(format!("put it at ~/.occopus/{FILE}, or name it in the variable {VARIABLE}"))
         })?;
-        let bytes = fs_err::read(&path).map_err(|error| failed(error.to_string()))?;
-        let tree = parse(&bytes).ok_or_else(|| failed(format!("{} is not valid YAML", path.display())))?;
+        let text = read(&path).map_err(|error| failed(error.to_string()))?;
+        let tree = parse(text).ok_or_else(|| failed(format!("{} is not valid YAML", path.display())))?;
         let entries: Vec<&Tree> = self.entries(&tree).filter_map(|entry| entry.get("auth_data")).collect();
         if let [one] = entries[..] {
             return Ok(texts(one).map(|(key, value)| (key, Redacted::new(value))).collect());
@@ -107,10 +108,14 @@ impl AuthData {
     }
 }
 
+fn read(path: &Path) -> std::io::Result<String> {
+    Ok(text::decode(&path.display(), &fs_err::read(path)?)?)
+}
+
 /// Tags are ignored: entries for Chef import their keys.
-fn parse(bytes: &[u8]) -> Option<Tree> {
+fn parse(text: String) -> Option<Tree> {
     let mut sources = SourceMap::default();
-    let id = sources.add(FILE, muster_doc::decode(bytes)?);
+    let id = sources.add(FILE, text);
     let (tree, _, found) = muster_doc::parse_tagged(&sources, id, &[]);
     tree.filter(|_| !found.iter().any(|found| found.is_error() && found.code != codes::YAML_TAG))
 }

@@ -36,7 +36,7 @@ impl Key {
             ));
         }
         let content = muster_stdx::read_at_most(file, KEY_BYTES_MAX).map_err(unreadable)?.unwrap_or_default();
-        let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content).trim_ascii();
+        let content = muster_types::text::without_mark(&content).trim_ascii();
         if content.len() < KEY_BYTES_MIN {
             let message =
                 format!("{shown} is not a key: it must have {KEY_BYTES_MIN} to {KEY_BYTES_MAX} random characters");

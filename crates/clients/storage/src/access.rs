@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use muster_http_api::{ClientSettings, HeaderValue, HttpClient, Proxies, Trust};
 use muster_types::Redacted;
+use muster_types::text;
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
@@ -79,19 +80,20 @@ impl Access {
     }
 
     /// The guest's credentials, or those for this host in `~/.netrc`.
-    pub(crate) fn login_for(&self, host: &str) -> Option<Login> {
+    pub(crate) fn login_for(&self, host: &str) -> std::io::Result<Option<Login>> {
         if let Some(login) = &self.login {
-            return Some(login.clone()).filter(|login| !login.user.is_empty());
+            return Ok(Some(login.clone()).filter(|login| !login.user.is_empty()));
         }
-        let file =
-            self.get("NETRC").map(PathBuf::from).or_else(|| Some(Path::new(self.get("HOME")?).join(".netrc")))?;
-        in_netrc(&String::from_utf8_lossy(&fs_err::read(file).ok()?), host)
+        let file = self.get("NETRC").map(PathBuf::from).or_else(|| Some(Path::new(self.get("HOME")?).join(".netrc")));
+        let Some(file) = file else { return Ok(None) };
+        let Ok(bytes) = fs_err::read(&file) else { return Ok(None) };
+        Ok(in_netrc(&text::decode(&file.display(), &bytes)?, host))
     }
 }
 
 /// The entry `default` is ignored: it would send a password to any server.
 fn in_netrc(text: &str, host: &str) -> Option<Login> {
-    let lines = text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim_start().starts_with('#'));
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let word = regex::Regex::new(r#""((?:[^"\\]|\\.)*)"|\S+"#).ok()?;
     let text = lines.collect::<Vec<_>>().join(" ");
     let mut words = word.captures_iter(&text).map(|found| {

@@ -127,7 +127,7 @@ pub(crate) async fn replace(call: Call, body: Body) -> Answer<()> {
         return upload(&call, body).await;
     }
     let body = axum::body::to_bytes(body, DOCUMENT_BYTES_MAX).await.map_err(|error| bad_request(error.to_string()))?;
-    let name = field(&document(&String::from_utf8_lossy(&body))?, "newName");
+    let name = field(&document(&body)?, "newName");
     let name = name.filter(|name| !name.contains('/') && !["", ".", ".."].contains(&name.as_str()));
     let to = place.parent().join(&name.ok_or_else(|| bad_request("Missing or invalid newName!"))?);
     if place.stat().await?.is_folder() || to.find().await?.is_some() {

@@ -9,7 +9,6 @@ const DEPTH_MAX: usize = 16;
 
 /// Values without quotes stay texts, so that a password of digits keeps its zeros.
 pub(crate) fn parse(text: &str) -> Option<Value> {
-    let text = text.trim_start_matches('\u{feff}');
     serde_json::from_str(text).ok().or_else(|| value(&mut text.chars().peekable(), DEPTH_MAX))
 }
 

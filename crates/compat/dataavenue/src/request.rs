@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use muster_storage::{Access, Login, StoragePath};
 use muster_types::Redacted;
+use muster_types::text;
 use serde_json::{Map, Value};
 
 use crate::catalog::PROTOCOLS;
@@ -36,8 +37,9 @@ pub(crate) fn header(headers: &HeaderMap, name: &str) -> Option<String> {
     headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).trim().to_owned())
 }
 
-pub(crate) fn document(body: &str) -> Answer<Value> {
-    lenient::parse(body).ok_or_else(|| bad_request("The body is missing, or is not JSON!"))
+pub(crate) fn document(body: impl AsRef<[u8]>) -> Answer<Value> {
+    let body = text::decode(&"The body", body.as_ref()).map_err(|error| bad_request(format!("{error}!")))?;
+    lenient::parse(&body).ok_or_else(|| bad_request("The body is missing, or is not JSON!"))
 }
 
 impl FromRequestParts<Arc<Service>> for Call {

@@ -13,6 +13,7 @@ use muster_authoring::new_file::{NAMES_AFTER_HOSTS, NewFile, reference, scalar};
 use muster_console::context::CommandContext;
 use muster_doc::{Diagnostic, SourceMap, Span, codes};
 use muster_inventory::{Files, Host};
+use muster_types::text;
 use muster_types::{ClusterName, GroupName};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -128,9 +129,7 @@ struct Folder(PathBuf);
 
 impl Files for Folder {
     fn read(&self, path: &str) -> Option<Vec<u8>> {
-        let bytes = muster_stdx::read_at_most(fs_err::File::open(self.0.join(path)).ok()?, FILE_BYTES_MAX).ok()??;
-        let text = muster_doc::decode(&bytes).map(|text| text.trim_start_matches('\u{feff}').as_bytes().to_vec());
-        Some(text.unwrap_or(bytes))
+        muster_stdx::read_at_most(fs_err::File::open(self.0.join(path)).ok()?, FILE_BYTES_MAX).ok()?
     }
 
     fn list(&self, folder: &str) -> Option<Vec<String>> {
@@ -146,7 +145,7 @@ impl Folder {
             return Ok(None);
         }
         let bytes = self.read(name).ok_or_else(|| bad(name, "it cannot be read, or is larger than 16 MiB"))?;
-        Ok(Some(muster_doc::decode(&bytes).ok_or_else(|| bad(name, "it is not UTF-8"))?.to_string()))
+        Ok(Some(text::decode(&name, &bytes)?))
     }
 
     fn networks(&self) -> Result<Networks, Failure> {

@@ -1,13 +1,13 @@
 //! Reads an infrastructure description and its node definitions.
 
-use std::borrow::Cow;
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes, decode, parse_tagged};
+use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes, decode_source, parse_tagged};
 use muster_engine::compile::{self, ClusterBuilder, Source, read_bounded};
 use muster_occopus::{Definition, Definitions, Infrastructure, read_definitions, read_infrastructure};
 use muster_types::ClusterName;
+use muster_types::text;
 
 use crate::NodeDefinitions;
 
@@ -22,7 +22,7 @@ const TAGS: [&str; 2] = ["!yaml_import", "!text_import"];
 
 /// The top level of a file, even if the file has errors.
 fn top(source: &Source) -> Option<Tree> {
-    let text = decode(&source.text)?;
+    let text = text::decode(&source.path, &source.text).ok()?;
     let mut sources = SourceMap::default();
     let id = sources.add(source.path.as_str(), text);
     parse_tagged(&sources, id, &TAGS).0
@@ -31,7 +31,7 @@ fn top(source: &Source) -> Option<Tree> {
 /// Whether a file is an infrastructure description.
 pub fn is_infrastructure(source: &Source) -> bool {
     // A quick test, so that most cluster files are not parsed twice.
-    let Some(text) = decode(&source.text) else { return false };
+    let Ok(text) = text::decode(&source.path, &source.text) else { return false };
     if !text.contains(NAME_KEY) {
         return false;
     }
@@ -59,13 +59,10 @@ fn reader(source: &Source) -> impl FnMut(&Path) -> Result<Vec<u8>, String> {
     }
 }
 
-fn text<'s>(source: &'s Source, out: &mut Vec<Diagnostic>) -> Option<Cow<'s, str>> {
-    let text = decode(&source.text);
-    if text.is_none() {
-        let message = format!("`{}` is not UTF-8", source.path);
-        out.push(Diagnostic::error(codes::YAML_ENCODING, message, "save the file as UTF-8"));
-    }
-    text
+fn text_of(source: &Source, builder: &mut ClusterBuilder<'_>) -> Option<String> {
+    decode_source(&mut builder.sources, &source.path, &source.text)
+        .map_err(|found| builder.diagnostics.push(found))
+        .ok()
 }
 
 /// Reads the infrastructure description.
@@ -74,7 +71,7 @@ pub(crate) fn infrastructure(
     imports: bool,
     builder: &mut ClusterBuilder<'_>,
 ) -> Option<Infrastructure> {
-    let text = text(source, &mut builder.diagnostics)?;
+    let text = text_of(source, builder)?;
     let mut files = reader(source);
     let mut loader =
         |path: &Path| if imports { files(path) } else { Err("imports are not allowed in this file".to_owned()) };
@@ -125,7 +122,7 @@ fn file(path: &Path) -> Result<Source, String> {
 fn all(given: &[Source], builder: &mut ClusterBuilder<'_>) -> Definitions {
     let mut all = Vec::new();
     for source in given {
-        let Some(text) = text(source, &mut builder.diagnostics) else { continue };
+        let Some(text) = text_of(source, builder) else { continue };
         let (definitions, mut found) = read_definitions(&mut builder.sources, &source.path, &text, &mut reader(source));
         builder.diagnostics.append(&mut found);
         all.append(&mut definitions.unwrap_or_default().0);

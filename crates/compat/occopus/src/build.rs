@@ -9,6 +9,7 @@ use muster_doc::SourceMap;
 use muster_engine::{Exit, Outcome};
 use muster_occopus::with_imports;
 use muster_types::Phase;
+use muster_types::text;
 
 use crate::args::Build;
 use crate::log_format::OccopusLog;
@@ -72,8 +73,7 @@ fn described(args: &Build, id: &str, session: &Session) -> Result<Record, Failur
         }
         rejected @ Failure::Rejected { .. } => rejected,
     })?;
-    let description = String::from_utf8(source.text)
-        .map_err(|_| Failure::new(format!("{} is not UTF-8", source.path), "save it as UTF-8", ExitStatus::BAD_FILE))?;
+    let description = text::decode(&source.path, &source.text)?;
     let known = session.records.find(id)?;
     let mut record = match known {
         Some(record) => record,

@@ -6,6 +6,7 @@ use muster_app::error::Failure;
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 use muster_engine::compile::Source;
 use muster_occopus::{Definitions, read_definitions};
+use muster_types::text;
 
 use crate::state_dir::OccopusDir;
 
@@ -34,8 +35,7 @@ pub(crate) fn read(path: &Path) -> Result<Checked, Failure> {
         let hint = "give a file of node definitions, such as nodes/node_definitions.yaml";
         Failure::usage(reason, hint)
     })?;
-    let text = String::from_utf8(text)
-        .map_err(|_| Failure::usage(format!("{} is not UTF-8", path.display()), "save the file as UTF-8"))?;
+    let text = text::decode(&path.display(), &text)?;
     let mut sources = SourceMap::default();
     let (definitions, found) =
         read_definitions(&mut sources, &path.display().to_string(), &text, &mut |path| bounded(path));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use muster_app::error::Failure;
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes};
+use muster_types::text;
 
 use crate::log_format::OccopusLog;
 
@@ -110,7 +111,7 @@ fn places(file: &str, variable: Option<OsString>, home: Option<PathBuf>) -> Vec<
 }
 
 fn read(path: &Path) -> Result<(Tree, SourceMap), Failure> {
-    let text = fs_err::read_to_string(path)?;
+    let text = text::decode(&path.display(), &fs_err::read(path)?)?;
     let mut sources = SourceMap::default();
     let id = sources.add(path.display().to_string(), text);
     let (tree, _, mut found) = muster_doc::parse_tagged(&sources, id, &[]);

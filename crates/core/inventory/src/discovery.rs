@@ -116,7 +116,7 @@ fn too_deep(path: &str) -> Skipped {
 
 fn text(path: &str, files: &dyn Files) -> Result<Option<String>, InventoryError> {
     let Some(bytes) = files.read(path) else { return Ok(None) };
-    String::from_utf8(bytes).map(Some).map_err(|_| InventoryError::new(path, None, "it is not UTF-8"))
+    muster_types::text::decode(&path, &bytes).map(Some).map_err(|error| InventoryError::not_text(path, &error))
 }
 
 fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result<(), InventoryError> {
@@ -143,14 +143,6 @@ fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result
             sirikata::read(path, nodes, inventory)?;
         }
         Some((tree, None)) => structured::read(path, tree, inventory)?,
-        // Ansible rejects it, too, with a message about ranges of hosts.
-        None if text.starts_with('\u{feff}') => {
-            return Err(InventoryError::new(
-                path,
-                None,
-                "it starts with a byte order mark: save it as UTF-8 without one",
-            ));
-        }
         None => ini::read(path, &text, inventory)?,
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_types::Mac;
+use muster_types::text;
 
 use crate::{InventoryError, Skipped};
 
@@ -51,8 +52,7 @@ pub fn is_table(file: &str) -> bool {
 
 impl Table {
     pub fn read(file: &str, bytes: &[u8]) -> Result<Self, InventoryError> {
-        // Only notes have other letters than ASCII, so any encoding with one byte for each will do.
-        let text = muster_doc::decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
+        let text = text::decode(&file, bytes).map_err(|error| InventoryError::not_text(file, &error))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
 
         let table = b",;\t|".iter().find_map(|separator| Self::with_separator(file, &text, *separator));

@@ -1,13 +1,12 @@
 //! Parses files: resolves imports, and the types of plain scalars. Executes nothing.
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{
-    Diagnostic, Node, Scalar, Situation, SourceId, SourceMap, Span, Style, Tagged, Tree, codes, decode, emit,
-    parse_tagged,
+    Diagnostic, Node, Scalar, Situation, SourceId, SourceMap, Span, Style, Tagged, Tree, codes, emit, parse_tagged,
 };
+use muster_types::text::{self, NotText};
 
 use crate::scalar::normalise;
 
@@ -111,10 +110,10 @@ impl Import<'_, '_> {
         }
         self.count += 1;
         let name = path.display().to_string();
-        let text = match (self.loader)(&path).map(|bytes| decode(&bytes).map(Cow::into_owned)) {
-            Ok(Some(text)) => text,
-            Ok(None) => {
-                self.fault(url.span, format!("`{name}` is not UTF-8"), "save the file as UTF-8");
+        let text = match (self.loader)(&path).map(|bytes| text::decode(&format_args!("`{name}`"), &bytes)) {
+            Ok(Ok(text)) => text,
+            Ok(Err(error)) => {
+                self.fault(url.span, error.to_string(), NotText::HINT);
                 return None;
             }
             Err(error) => {

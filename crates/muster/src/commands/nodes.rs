@@ -10,6 +10,7 @@ use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_operations::nodes::sets::expand;
 use muster_types::fold_names;
+use muster_types::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -146,5 +147,5 @@ fn from_input() -> Result<String, Failure> {
         let message = format!("the list on standard input is longer than {} MiB", INPUT_BYTES_MAX >> 20);
         return Err(Failure::usage(message, "split it into smaller lists"));
     };
-    Ok(std::io::read_to_string(bytes.as_slice())?)
+    Ok(text::decode(&"standard input", &bytes)?)
 }

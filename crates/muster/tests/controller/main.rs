@@ -5,6 +5,7 @@
 mod access;
 mod commands;
 mod documents;
+mod encodings;
 mod errors;
 mod forward;
 mod guards;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use muster_types::Redacted;
+use muster_types::text::{self, NotText};
 use rcgen::{KeyPair, PublicKeyData as _};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
@@ -68,8 +69,9 @@ impl ExistingCa {
         let issued = self.issued.iter().flat_map(|file| der::from_file(file, &["CERTIFICATE"]));
         let records = issued.filter(|der| *der != own).filter_map(|der| record(&der, &ca, &key.id));
         let mut records: BTreeMap<String, Record> = records.map(|record| (record.serial.clone(), record)).collect();
-        let index = String::from_utf8_lossy(self.index.as_deref().unwrap_or_default());
-        for (number, line) in (1..).zip(index.trim_start_matches('\u{feff}').lines()) {
+        let index = text::decode(&"index.txt", self.index.as_deref().unwrap_or_default())
+            .map_err(|error| CaError::invalid(error.to_string(), NotText::HINT))?;
+        for (number, line) in (1..).zip(index.lines()) {
             if line.trim().is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -195,7 +197,7 @@ fn index_entry(line: &str, key: &CaKey) -> Option<(Record, Option<Revocation>)> 
     Some((record, revocation))
 }
 
-/// OpenSSL writes bytes outside of ASCII as `\xC3`.
+/// OpenSSL writes bytes outside of ASCII as `\xC3`. A name that is not UTF-8 keeps these escapes.
 fn unescaped(name: &str) -> String {
     let mut parts = name.split("\\x");
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -205,8 +207,7 @@ fn unescaped(name: &str) -> String {
             None => bytes.extend("\\x".bytes().chain(part.bytes())),
         }
     }
-    // Old CAs used Latin-1.
-    String::from_utf8(bytes).unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
+    String::from_utf8(bytes).unwrap_or_else(|_| name.to_owned())
 }
 
 /// `YYMMDDHHMMSSZ` for the years 1950 to 2049, otherwise with four digits.

@@ -11,6 +11,7 @@ use muster_engine::compile::local_commands::output;
 use muster_pki::Secrets;
 use muster_spec::{ClusterSpec, SecretSource, SecretSpec};
 use muster_types::Redacted;
+use muster_types::text;
 
 use crate::context::Context;
 use crate::context::LocalCommands;
@@ -239,8 +240,7 @@ fn file(path: &Path) -> Result<String, String> {
     let file = fs_err::File::open(path).map_err(|error| error.to_string())?;
     let bytes = muster_stdx::read_at_most(file, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
     let bytes = bytes.ok_or_else(|| format!("{} is larger than {} KiB", path.display(), FILE_BYTES_MAX >> 10))?;
-    // The error shows no content.
-    String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8", path.display()))
+    text::verbatim(&path.display(), bytes).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

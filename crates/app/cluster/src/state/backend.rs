@@ -14,6 +14,7 @@ use muster_sql::{Connection, Error, Key, Server, Settings};
 use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic};
 use muster_store::StoreError;
 use muster_types::Redacted;
+use muster_types::text::{self, NotText};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -304,15 +305,16 @@ impl Marker {
 
 /// The error does not quote the file, which may contain a password.
 fn read_json<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, StoreError> {
-    let text = match fs_err::read_to_string(file) {
-        Ok(text) => text,
+    let text = match fs_err::read(file) {
+        Ok(bytes) => text::decode(&file.display(), &bytes)
+            .map_err(|error| unusable(error.to_string(), NotText::HINT.to_owned()))?,
         // A home that this user cannot enter has no settings of this user.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) || !file.exists() => {
             return Ok(None);
         }
         Err(error) => return Err(on_disk(error)),
     };
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).map(Some).map_err(|error| {
+    serde_json::from_str(&text).map(Some).map_err(|error| {
         let message = format!("{} is invalid in line {}, column {}", file.display(), error.line(), error.column());
         unusable(
             message,

@@ -11,6 +11,7 @@ use muster_cluster::resources::notify::stored::{self, Setting};
 use muster_engine::notify::{Heartbeat, WebAddress};
 use muster_http_api::{ClientSettings, HeaderValue, HttpClient, Method, Proxies, Request, header};
 use muster_pki::Secrets;
+use muster_types::text;
 use muster_types::{ClusterName, OneLine, Redacted};
 
 use super::mail::{self, PartlySent};
@@ -58,7 +59,7 @@ impl NotifyOptions {
 
 fn webhook(given: &str) -> anyhow::Result<Target> {
     let url = match given.split_once(':') {
-        Some(("file", path)) => fs_err::read_to_string(path)?,
+        Some(("file", path)) => text::decode(&path, &fs_err::read(path)?)?,
         Some(("env", name)) => std::env::var(name).ok().with_context(|| format!("the variable {name} is not set"))?,
         _ => given.to_owned(),
     };

@@ -14,7 +14,7 @@ use muster_types::{ClusterName, NodeName, SignedDuration, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{authorities, in_file, read, views};
+use super::{authorities, in_file, read_bytes, views};
 
 /// How many names a question lists.
 const NAMED_MAX: usize = 10;
@@ -43,7 +43,8 @@ pub async fn revoke(
             Ok(found) => records.extend(found),
             Err(unknown) => {
                 let path = Path::new(wanted);
-                let Ok(file) = read(path, context) else { return Err(unknown) };
+                let Ok(file) = read_bytes(path, context) else { return Err(unknown) };
+                muster_pki::check_encoding(path, &file)?;
                 records.push(ca.record_from_file(&file).map_err(|error| in_file(path, error))?);
             }
         }

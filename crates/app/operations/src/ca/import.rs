@@ -1,6 +1,5 @@
 //! Finds the files of a CA of easy-rsa or OpenSSL, and imports it. Changes none of them.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
@@ -110,13 +109,15 @@ pub fn warn_of_chain(ca: &NamedCa, context: &Context) {
     }
 }
 
-fn issued(folder: &Path) -> io::Result<Vec<Vec<u8>>> {
+fn issued(folder: &Path) -> Result<Vec<Vec<u8>>, Failure> {
     let mut files = Vec::new();
     for below in ISSUED.iter().map(|below| folder.join(below)).filter(|below| below.is_dir()) {
         for entry in fs_err::read_dir(below)? {
             let path = entry?.path();
             if path.extension().is_some_and(|ending| ending == "crt" || ending == "pem") && path.is_file() {
-                files.push(fs_err::read(path)?);
+                let bytes = fs_err::read(&path)?;
+                muster_pki::check_encoding(&path, &bytes)?;
+                files.push(bytes);
             }
         }
     }

@@ -16,6 +16,7 @@ use muster_cluster::context::Context;
 use muster_engine::compile::{read_bounded, within};
 use muster_pki::named::{Authorities, CaError};
 use muster_types::Redacted;
+use muster_types::text;
 
 pub fn authorities(context: &Context) -> Authorities {
     Authorities::new(&context.documents())
@@ -23,6 +24,12 @@ pub fn authorities(context: &Context) -> Authorities {
 
 /// Reads a file that the caller has named. A remote caller can only name those that it has sent.
 pub fn read(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
+    let bytes = read_bytes(path, context)?;
+    muster_pki::check_encoding(path, &bytes)?;
+    Ok(bytes)
+}
+
+fn read_bytes(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
     let bad =
         |reason: &str| Failure::new(format!("cannot read {}: {reason}", path.display()), "", ExitStatus::BAD_FILE);
     within(context.reach.clone(), || read_bounded(path))
@@ -43,8 +50,7 @@ pub fn in_file(path: &Path, error: CaError) -> Failure {
 /// The first line of a file, which may be a pipe.
 fn password(path: &Path) -> Result<Redacted<String>, Failure> {
     let bytes = muster_stdx::read_at_most(fs_err::File::open(path)?, 4096)?;
-    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    let text =
-        text.ok_or_else(|| Failure::usage(format!("{} contains no password", path.display()), "write it in UTF-8"))?;
-    Ok(Redacted::new(text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().to_owned()))
+    let too_long = || Failure::usage(format!("{} contains no password", path.display()), "it may have 4,096 bytes");
+    let text = text::decode(&path.display(), &bytes.ok_or_else(too_long)?)?;
+    Ok(Redacted::new(text.lines().next().unwrap_or_default().to_owned()))
 }

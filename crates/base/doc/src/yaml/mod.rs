@@ -7,7 +7,7 @@ mod binary;
 mod compose;
 mod syntax;
 
-use std::borrow::Cow;
+use muster_types::text;
 
 use crate::offsets::OffsetMap;
 use crate::{Diagnostic, Node, SourceId, SourceMap, Span, Tree, codes};
@@ -28,45 +28,23 @@ pub fn parse(sources: &mut SourceMap, name: &str, text: &str) -> (Option<Tree>, 
     parse_source(sources, id)
 }
 
-/// The same for the content of a file, which may not be text. UTF-16 is accepted if it begins with a byte-order mark.
+/// The same for the content of a file, which may not be text.
 pub fn parse_bytes(sources: &mut SourceMap, name: &str, bytes: &[u8]) -> (Option<Tree>, Vec<Diagnostic>) {
-    if let Some(text) = utf16(bytes) {
-        return parse(sources, name, &text);
-    }
-    match std::str::from_utf8(bytes) {
-        Ok(text) => parse(sources, name, text),
-        Err(error) => {
-            let at = error.valid_up_to();
-            let id = sources.add(name, String::from_utf8_lossy(bytes));
-            let byte = bytes[at];
-            let replacement = '\u{fffd}'.len_utf8();
-            let found = Diagnostic::error(
-                codes::YAML_ENCODING,
-                format!("`{name}` is not UTF-8: byte {at} is 0x{byte:02x}"),
-                "save the file as UTF-8, and check that it is not a compressed or binary file",
-            );
-            (None, vec![found.at(Span { source: id, start: at, end: at + replacement }, "not UTF-8 from here")])
-        }
+    match decode_source(sources, name, bytes) {
+        Ok(text) => parse(sources, name, &text),
+        Err(found) => (None, vec![found]),
     }
 }
 
-/// Decodes the text of a file, without its byte-order mark: UTF-8, or UTF-16 with a byte-order mark. `None` for others.
-pub fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Some(Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text))),
-        Err(_) => utf16(bytes).map(Cow::Owned),
-    }
-}
-
-/// Decodes UTF-16 text, which Windows programs begin with a byte-order mark.
-fn utf16(bytes: &[u8]) -> Option<String> {
-    let (order, text): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, text @ ..] => (u16::from_le_bytes, text),
-        [0xfe, 0xff, text @ ..] => (u16::from_be_bytes, text),
-        _ => return None,
-    };
-    let (pairs, rest) = text.as_chunks();
-    rest.is_empty().then(|| char::decode_utf16(pairs.iter().copied().map(order)).collect::<Result<_, _>>().ok())?
+/// The text of a file. If it has none, its readable start becomes a source, so that the error can show the place.
+pub fn decode_source(sources: &mut SourceMap, name: &str, bytes: &[u8]) -> Result<String, Diagnostic> {
+    text::decode(&format_args!("`{name}`"), bytes).map_err(|error| {
+        let readable = error.readable.expose();
+        let shown = format!("{readable}{}", char::REPLACEMENT_CHARACTER);
+        let span = Span { start: readable.len(), end: shown.len(), source: sources.add(name, shown) };
+        let hint = "save the file as UTF-8, and check that it is not a compressed or binary file";
+        Diagnostic::error(codes::YAML_ENCODING, error.to_string(), hint).at(span, "not text from here")
+    })
 }
 
 /// A value with a tag of the application, as in `!include other.yaml`. An alias of it has the same span.

@@ -17,6 +17,7 @@ use axum::{Json, middleware};
 use muster_server::{Access, Refused};
 use muster_server::{Next as After, Reconciler};
 use muster_stdx::{OnError, Supervisor};
+use muster_types::text;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -125,8 +126,11 @@ async fn submit(State(service): State<Service>, body: Bytes) -> Response {
     if body.is_empty() {
         return mistake(400, "Empty POST data");
     }
-    let Ok(description) = std::str::from_utf8(&body) else { return mistake(400, "the description is not UTF-8") };
-    let id = match service.work.submit(description).await {
+    let description = match text::decode(&"the description", &body) {
+        Ok(description) => description,
+        Err(error) => return mistake(400, &error.to_string()),
+    };
+    let id = match service.work.submit(&description).await {
         Ok(id) => id,
         Err(refusal) => return refusal.into_response(),
     };

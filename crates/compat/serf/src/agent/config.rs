@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use muster_types::Redacted;
+use muster_types::text;
 use serde::Deserialize;
 
 use super::duration;
@@ -139,7 +140,8 @@ impl Config {
     }
 
     fn read(path: &Path) -> Result<Self, FileError> {
-        let text = fs_err::read_to_string(path).map_err(|error| unreadable(path, &error))?;
+        let bytes = fs_err::read(path).map_err(|error| unreadable(path, &error))?;
+        let text = text::decode(&path.display(), &bytes).map_err(|error| unreadable(path, &error.into()))?;
         Self::parse(&text).map_err(|text| FileError::Decode { path: path.to_owned(), text })
     }
 

@@ -18,13 +18,19 @@ fn all_ways_to_save_a_list_give_the_same_machines() {
     let files: [&[u8]; 5] = [
         plain.as_bytes(),
         b"\xef\xbb\xbfsep=;\r\nRack 4;;\r\nNote;MAC Address; BMC \r\n;;\r\nK\xc3\xbcche;52-54-00-00-00-0A;ipmi://b1\r\n\r\nx;52-54-00-00-00-0B\r\n",
-        b"mac_address;bmc;Raum\r52:54:0:0:0:a;ipmi://b1;K\xfcche\r# spare\r52:54:0:0:0:b;;\r;;only a note",
+        b"mac_address;bmc;Raum\r52:54:0:0:0:a;ipmi://b1;K\xc3\xbcche\r# spare\r52:54:0:0:0:b;;\r;;only a note",
         b"\"mac\", \"bmc\"\n\"52:54:00:00:00:0a\", \"ipmi://b1\"\n\n\n52:54:00:00:00:0b",
         &wide,
     ];
     for file in files {
         assert_eq!(read(file, None).unwrap(), ["ipmi://b1 52:54:00:00:00:0a", "52:54:00:00:00:0b"]);
     }
+}
+
+#[test]
+fn a_list_in_latin_1_is_refused_with_the_place() {
+    let error = read(b"mac,room\r\n52:54:00:00:00:0a,K\xfcche\r\n", None).unwrap_err();
+    assert_eq!(error, "rack.csv:2: it is not UTF-8 in column 20; save the file as UTF-8");
 }
 
 #[test]

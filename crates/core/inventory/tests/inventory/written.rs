@@ -44,7 +44,7 @@ fn what_a_program_has_printed_is_read() {
 #[test]
 fn mistakes_are_reported_with_their_line() {
     assert_eq!(read("x.ini", "[a]\nb\nc d\n").unwrap_err(), "x.ini:3: `d` is not key=value");
-    assert!(read("x.ini", "\u{feff}[a]\nb\n").unwrap_err().contains("byte order mark"));
+    assert_eq!(read("x.ini", "\u{feff}[a]\nc d\n").unwrap_err(), "x.ini:2: `d` is not key=value");
     assert_eq!(read("x.ini", "[a:b]\n").unwrap_err(), "x.ini:1: Section [a:b] has unknown type: b");
 }
 

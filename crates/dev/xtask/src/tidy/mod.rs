@@ -7,6 +7,7 @@ mod manifests;
 mod releases;
 mod shell_assertions;
 mod shell_syntax;
+mod single_places;
 mod sources;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ pub(crate) fn check() -> Result<()> {
     let sources = read("rs")?;
     let mut complaints = sources::complaints(&sources);
     complaints.extend(early_returns::complaints(&sources)?);
+    complaints.extend(single_places::complaints(&sources));
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);

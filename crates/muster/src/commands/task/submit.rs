@@ -13,6 +13,7 @@ use muster_console::values::parse_duration;
 use muster_remote::tasks::Client;
 use muster_remote::tasks::submit::{dependency, submit, submit_file};
 use muster_task::{Container, DataFile, Items, Limit, QueueName, Resources, RetryRule, TaskSpec};
+use muster_types::text;
 use muster_types::{ByteSize, Redacted, SignedDuration, Timestamp};
 
 use super::{ChangedTasks, wait};
@@ -243,11 +244,11 @@ impl Array {
 
 fn read(path: &Path) -> Result<String, Failure> {
     if path == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text)?;
-        return Ok(text);
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes)?;
+        return Ok(text::decode(&"standard input", &bytes)?);
     }
-    Ok(fs_err::read_to_string(path)?)
+    Ok(text::decode(&path.display(), &fs_err::read(path)?)?)
 }
 
 fn ms(duration: Duration) -> u64 {

@@ -11,6 +11,7 @@ use muster_console::output::Printer;
 use muster_operations::vpn::join::{AgentHost, join};
 use muster_provider::ProviderError;
 use muster_provider_ssh::ThisHost;
+use muster_types::text;
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -51,7 +52,7 @@ fn read_token(printer: &Printer) -> io::Result<String> {
         return io::stdin().read_line(&mut line).map(|_| line);
     }
     let bytes = muster_stdx::read_at_most(io::stdin(), TOKEN_BYTES_MAX)?.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(text::decode(&"standard input", &bytes)?)
 }
 
 struct Host(ThisHost);

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use minijinja::{Environment, UndefinedBehavior, context};
 use muster_netboot::routes;
 use muster_provider::ProviderError;
+use muster_types::text::{self, NotText};
 use muster_types::{NodeName, Redacted};
 use serde::{Deserialize, Serialize};
 
@@ -111,8 +112,7 @@ impl Target<'_> {
         let bytes = fs_err::File::open(&path).and_then(|file| muster_stdx::read_at_most(file, TEMPLATE_BYTES_MAX));
         let bytes = bytes.map_err(|error| failed("cannot read the template".to_owned()).source(error))?;
         let bytes = bytes.ok_or_else(|| failed(format!("{shown} is larger than 256 KiB")))?;
-        let text = muster_doc::decode(&bytes)
-            .ok_or_else(|| failed(format!("{shown} is not UTF-8")).hint("save it as UTF-8"))?;
+        let text = text::decode(&shown, &bytes).map_err(|error| failed(error.to_string()).hint(NotText::HINT))?;
         self.render(&shown.to_string(), &text.replace("\r\n", "\n"))
     }
 

@@ -74,7 +74,7 @@ impl Login {
 
     fn command(&self) -> Result<Command> {
         let (mut settings, mut options) = (self.settings(), Vec::new());
-        let login = self.access.login_for(&self.target.host).filter(|_| self.route == Route::Subsystem);
+        let login = if self.route == Route::Subsystem { self.access.login_for(&self.target.host)? } else { None };
         let mut target = self.target.clone();
         if let Some(login) = &login {
             target.user.get_or_insert_with(|| login.user.clone());

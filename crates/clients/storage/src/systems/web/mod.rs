@@ -67,7 +67,7 @@ impl Web {
     pub(super) fn new(location: &Location, access: &Access, folder: &Path) -> Result<Self> {
         let Server::Web { origin, query, is_dav } = location.server.clone() else { unreachable!("it is a web server") };
         let host = Request::new(muster_http_api::Method::GET, &origin)?.url.host().unwrap_or_default().to_owned();
-        let authenticator = access.login_for(&host).map(Authenticator::new);
+        let authenticator = access.login_for(&host)?.map(Authenticator::new);
         let written = location.text.splitn(4, '/').nth(3).unwrap_or_default().replace(' ', "%20");
         let signed = query.map(|query| (location.path.clone(), format!("{written}?{query}")));
         Ok(Self {

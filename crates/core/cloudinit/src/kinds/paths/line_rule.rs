@@ -344,7 +344,7 @@ fn bare(line: &[u8]) -> &[u8] {
 }
 
 fn header(line: &[u8]) -> Option<&[u8]> {
-    let rest = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii_start().strip_prefix(b"[")?;
+    let rest = muster_types::text::without_mark(line).trim_ascii_start().strip_prefix(b"[")?;
     Some(rest[..rest.iter().position(|byte| *byte == b']')?].trim_ascii())
 }
 

@@ -508,7 +508,7 @@ impl GroupBuilder<'_, '_> {
 
 /// Whether a cloud-config begins with `## template: jinja`, which tells cloud-init that it is a template.
 fn is_marked(text: &str) -> bool {
-    let first = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
+    let first = text.lines().next().unwrap_or_default();
     let kind = first.strip_prefix("##").and_then(|rest| rest.trim_start().strip_prefix("template:"));
     kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("jinja"))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use muster_inventory::{Host, Surroundings};
+use muster_types::text::{self, NotText};
 use parking_lot::Mutex;
 
 use super::local_commands::{output, output_up_to};
@@ -29,9 +30,9 @@ impl UserMachine {
     }
 
     /// Ansible reads only the first of its configuration files that exists.
-    pub(super) fn report_defaults(&self, hosts: &mut [Host]) {
+    pub(super) fn report_defaults(&self, hosts: &mut [Host]) -> Result<(), NotText> {
         if self.path.is_none() {
-            return;
+            return Ok(());
         }
         let environment = |name: &str| std::env::var(name).ok();
         let own = environment("HOME").map(|home| home + "/.ansible.cfg");
@@ -41,10 +42,12 @@ impl UserMachine {
             own,
             Some("/etc/ansible/ansible.cfg".to_owned()),
         ];
-        let config = places.into_iter().flatten().find_map(|path| fs_err::read(path).ok()).unwrap_or_default();
+        let found = places.into_iter().flatten().find_map(|path| Some((fs_err::read(&path).ok()?, path)));
+        let config = found.map(|(bytes, path)| text::decode(&path, &bytes)).transpose()?.unwrap_or_default();
         for host in hosts {
-            host.report_defaults(&String::from_utf8_lossy(&config), &environment);
+            host.report_defaults(&config, &environment);
         }
+        Ok(())
     }
 
     /// The whole inventory, with its encrypted files. Ansible runs no inventory scripts or plug-ins for it.

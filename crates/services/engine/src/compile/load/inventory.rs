@@ -181,7 +181,7 @@ impl Reference {
         let is_applied = reach.is_some_and(|reach| reach.mounts);
         let inventory = if is_applied { inventory } else { self.decrypted(inventory, &machine)? };
         let mut hosts = self.select(&inventory, Arc::clone(&machine))?;
-        machine.report_defaults(&mut hosts);
+        machine.report_defaults(&mut hosts).map_err(|error| error.to_string())?;
         if !is_applied {
             self.report_unsupported(&hosts, out);
         }

@@ -6,7 +6,6 @@ pub mod local_commands;
 pub(super) mod neighbours;
 mod tables;
 
-use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,10 +13,11 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use muster_doc::read::is_template;
-use muster_doc::{Diagnostic, Node, Scalar, SourceMap, Span, Spanned, Style, Tree, codes, decode, suggest};
+use muster_doc::{Diagnostic, Node, Scalar, SourceMap, Span, Spanned, Style, Tree, codes, decode_source, suggest};
 use muster_provider::HostFolder;
 use muster_recipe::Recipe;
 use muster_spec::MountSpec;
+use muster_types::text;
 use rust_embed::RustEmbed;
 use sha2::{Digest as _, Sha256};
 
@@ -178,11 +178,13 @@ impl<'a> Loader<'a> {
         out: &mut Vec<Diagnostic>,
     ) -> Option<Tree> {
         let bytes = self.bytes(path, out)?;
-        let Some(text) = decode(&bytes).map(Cow::into_owned) else {
-            let message = format!("`{}` is not UTF-8 and cannot be a template", path.value);
-            let found = Diagnostic::error(codes::YAML_ENCODING, message, "copy it as it is, with `source:`");
-            out.push(found.at(path.span, "not a text"));
-            return None;
+        let text = match decode_source(sources, &path.value, &bytes) {
+            Ok(text) => text,
+            Err(found) => {
+                let hint = "save the template as UTF-8, or copy the file as it is, with `source:`".to_owned();
+                out.push(Diagnostic { hint, ..found }.related(path.span, "used as a template here"));
+                return None;
+            }
         };
         let source = sources.add(path.value.clone(), text.clone());
         let span = Span { source, start: 0, end: text.len() };
@@ -218,7 +220,7 @@ pub fn sources_hash(sources: &SourceMap) -> String {
 
 /// A hint for a file that becomes valid YAML only after its template lines are rendered.
 fn foreign_lines(bytes: &[u8]) -> Option<&'static str> {
-    let text = std::str::from_utf8(bytes).ok()?;
+    let text = text::decode(&"", bytes).ok()?;
     let begins = |mark: &str| text.lines().any(|line| line.trim_start().starts_with(mark));
     if begins("%{") {
         return Some(
@@ -438,8 +440,11 @@ fn read_folder(folder: &Path, prefix: &str, depth: usize, files: &mut BTreeMap<S
             return Err(format!("it has more than {RECIPE_FILES_MAX} files"));
         }
         let bytes = read_bounded(&path)?.ok_or_else(|| format!("`{prefix}{name}` is too large"))?;
-        let text = String::from_utf8(bytes).map_err(|_| format!("`{prefix}{name}` is not UTF-8"))?;
-        files.insert(format!("{prefix}{name}"), text);
+        let name = format!("{prefix}{name}");
+        let shown = format!("`{name}`");
+        // The other files may be copied to nodes.
+        let text = if name == "recipe.yaml" { text::decode(&shown, &bytes) } else { text::verbatim(&shown, bytes) };
+        files.insert(name, text.map_err(|error| error.to_string())?);
     }
     Ok(())
 }
