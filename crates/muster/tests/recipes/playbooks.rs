@@ -146,9 +146,7 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
         assert!(converted["text"].as_str().unwrap().contains(part), "{part}: {converted}");
     }
     let from_windows = |text: &str| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
-    // Ansible takes the mark for a part of the first name, so the inventory must not have one.
-    assert!(convert(&from_windows)["notes"][3].as_str().unwrap().contains("`muster validate`"));
-    assert_eq!(convert(&|text| if text == hosts { text.replace('\n', "\r\n") } else { from_windows(text) }), converted);
+    assert_eq!(convert(&from_windows), converted);
 
     shell(&sandbox, "muster import flock flock; muster validate; muster validate --profile baseline").success();
     assert_says(&sandbox.muster(&["import", "flock", "flock"]).exits(64), "already exists");

@@ -10,6 +10,7 @@ mod releases;
 mod scenarios;
 mod shell_assertions;
 mod shell_syntax;
+mod single_places;
 mod sources;
 
 use std::path::{Path, PathBuf};
@@ -33,6 +34,7 @@ pub(crate) fn check() -> Result<()> {
     complaints.extend(early_returns::complaints(&sources)?);
     complaints.extend(client_types::complaints(&sources)?);
     complaints.extend(programs::complaints(&sources));
+    complaints.extend(single_places::complaints(&sources));
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);
