@@ -24,24 +24,15 @@ const RULES: [Rule; 2] = [
             ("backup-runner/src/restic.rs", "the output of restic is a stream without a limit"),
             ("backup-runner/src/test_restore.rs", "it reads the beginning of such a stream"),
             ("engine/src/compile/load/local_commands.rs", "the user's command needs the user's terminal"),
-            ("agent/src/apply/revocation/people.rs", NOT_CONVERTED),
-            ("agent/src/apply/steps/grants.rs", NOT_CONVERTED),
-            ("agent/src/apply/steps/kinds/system/power_state.rs", NOT_CONVERTED),
-            ("agent/src/apply/steps/services.rs", NOT_CONVERTED),
         ],
     },
     Rule {
         patterns: &["\"systemctl\"", "/systemctl\""],
         signs: &["systemctl"],
         advice: "use `muster_program::Systemctl`",
-        exceptions: &[
-            ("agent/src/apply/services.rs", NOT_CONVERTED),
-            ("agent/src/apply/steps/kinds/system/power_state.rs", NOT_CONVERTED),
-            ("agent/src/apply/steps/services.rs", NOT_CONVERTED),
-        ],
+        exceptions: &[],
     },
 ];
-const NOT_CONVERTED: &str = "it is older than this rule";
 
 pub(super) fn complaints(files: &[File]) -> Vec<String> {
     files.iter().flat_map(|file| RULES.iter().flat_map(|rule| rule.complaints_of(file))).collect()

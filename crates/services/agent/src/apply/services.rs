@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::StepOutcome;
-use muster_sys::session::Session;
 
 use super::limit::format_duration;
 use super::steps::services::{self, is_starting};
 use crate::apply::step_runner::Worker;
-use crate::apply::subprocess::{self, StepLog};
-use crate::exec::Process;
+use crate::apply::subprocess::StepLog;
 
 /// The name of the step in progress reports; it is not part of the document.
 const STEP: &str = "services";
@@ -96,11 +94,10 @@ impl Worker {
     }
 
     async fn system_started(&self) -> bool {
-        let Some(program) = self.shared.machine.find("systemctl") else { return false };
-        let mut command = subprocess::command(&program, &["is-system-running", "--wait"]);
-        command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
-        let Ok(process) = Process::start(Session::default(), command) else { return false };
-        process.ended().await.is_ok()
+        let Some(systemctl) = self.shared.machine.systemctl() else { return false };
+        // The caller has the limit.
+        let waiting = systemctl.within(Duration::MAX).program(&["is-system-running", "--wait"]);
+        waiting.run().await.is_ok()
     }
 
     pub(super) async fn services_before(&self) -> Option<BTreeSet<String>> {

@@ -146,11 +146,9 @@ impl Shared {
 fn jobs_of(account: &str) -> io::Result<Vec<String>> {
     let script = r#"command -v squeue >/dev/null && pidof -q slurmctld || exit 0
         timeout 5 squeue --noheader --all --user="$0" --format=%F"#;
-    let output = std::process::Command::new("/bin/sh").args(["-c", script, account]).output()?;
-    if !output.status.success() {
-        return Err(io::Error::other(output.status.to_string()));
-    }
-    let ids: BTreeSet<String> = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+    let command = muster_program::command("/bin/sh", &["-c", script, account]);
+    let output = crate::apply::subprocess::output_of(command).map_err(|error| io::Error::other(error.one_line()))?;
+    let ids: BTreeSet<String> = output.lines().map(str::to_owned).collect();
     Ok(ids.into_iter().collect())
 }
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::process::Stdio;
 
 use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of};
 
@@ -225,8 +224,8 @@ async fn expire(machine: &Machine, user: &str, given: &BTreeSet<Grant>) -> Resul
 /// Blocks until sudo has answered.
 pub(super) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
     let Some(sudo) = machine.find("sudo").filter(|_| machine.is_live()) else { return false };
-    let mut command = subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]);
-    command.stdout(Stdio::null()).stderr(Stdio::null()).status().ok().is_none_or(|status| status.success())
+    let command = subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]);
+    subprocess::ask(command).ok().is_none_or(|finished| finished.is_success())
 }
 
 async fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use muster_program::Systemctl;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::undo::Ledger;
-use crate::apply::subprocess;
 use crate::node::records::{self, Loss};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,22 +88,17 @@ pub(super) fn started_by_documents(path: &Path) -> BTreeSet<String> {
 
 /// Whether systemd is still booting the node; services that are not running may start soon.
 pub(in crate::apply) fn is_starting(machine: &Machine) -> bool {
-    let Some(program) = machine.find("systemctl").filter(|_| machine.is_live() && machine.has_systemd()) else {
-        return false;
-    };
-    let output = subprocess::command(&program, &["is-system-running"]).output();
-    output.is_ok_and(|output| matches!(output.stdout.trim_ascii(), b"initializing" | b"starting"))
+    let Some(systemctl) = machine.systemctl().filter(|_| machine.is_live()) else { return false };
+    let answer = systemctl.program(&["is-system-running"]).run_blocking();
+    answer.is_ok_and(|answer| matches!(answer.text().trim(), "initializing" | "starting"))
 }
 
 /// Enables and starts a service. Errors contain the message of systemd.
 pub(in crate::apply) fn start(machine: &Machine, service: &str) -> io::Result<()> {
-    let Some(program) = machine.find("systemctl") else { return Ok(()) };
-    let output = subprocess::command(&program, &["enable", "--now", "--quiet", service]).output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(said.lines().next().unwrap_or("systemd gave no reason").to_owned()))
+    let Some(systemctl) = Systemctl::below(machine.root()) else { return Ok(()) };
+    let program = systemctl.within(Systemctl::JOB_LIMIT).program(&["enable", "--now", "--quiet", service]);
+    let finished = program.run_blocking()?;
+    if finished.is_success() { Ok(()) } else { Err(io::Error::other(finished.first_error())) }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -115,12 +110,9 @@ struct Unit {
 
 /// `None` if there is no systemd.
 fn show(machine: &Machine, names: &[&str]) -> io::Result<Option<Vec<Unit>>> {
-    let Some(program) = machine.find("systemctl").filter(|_| machine.is_live() && machine.has_systemd()) else {
-        return Ok(None);
-    };
-    let mut command = subprocess::command(&program, &["show", "--property=Id,SubState,UnitFileState"]);
-    let output = command.args(names).output()?;
-    Ok(Some(units(&String::from_utf8_lossy(&output.stdout))))
+    let Some(systemctl) = machine.systemctl().filter(|_| machine.is_live()) else { return Ok(None) };
+    let arguments = [&["show", "--property=Id,SubState,UnitFileState"], names].concat();
+    Ok(Some(units(&systemctl.program(&arguments).run_blocking()?.text())))
 }
 
 /// Parses blocks of `KEY=value` that are separated by empty lines.

@@ -113,12 +113,8 @@ impl PowerDue {
 }
 
 fn change(machine: &Machine, verb: &str) -> Result<(), StepError> {
-    if let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) {
-        let status = subprocess::command(&program, &[verb]).status().map_err(StepError::Power)?;
-        return match status.code() {
-            Some(0) => Ok(()),
-            code => Err(StepError::Exit { program: format!("systemctl {verb}"), code: code.unwrap_or(-1) }),
-        };
+    if let Some(systemctl) = machine.systemctl() {
+        return Ok(systemctl.call_blocking(&[verb]).map(drop)?);
     }
     let mode = match verb {
         "poweroff" => RebootMode::RB_POWER_OFF,
