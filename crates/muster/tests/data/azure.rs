@@ -12,6 +12,7 @@ const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0ZXI=";
 const ENDPOINT: &str = "http://127.0.0.1:10000/tester";
 
 #[test]
+#[ignore = "soak opendal"]
 fn azure_stores_files() {
     require_networks();
     let packages = ["azurite@3", "@azure/storage-blob@12"];

@@ -4,7 +4,6 @@
 
 mod access;
 mod answers;
-#[cfg(feature = "azblob")]
 mod azure;
 mod contract;
 mod dataavenue;

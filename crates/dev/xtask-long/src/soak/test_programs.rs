@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use muster_dist::Architecture;
 use serde_json::Value;
+use xtask::linted::with_lints;
 use xtask::out::say;
 use xtask::setup;
 use xtask::shell::{cargo, command, describe, read};
@@ -47,7 +48,7 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
         variables.push(("MUSTER_TEST_ARM64", dist::cross_build(Architecture::named("arm64")?)?));
     }
 
-    let mut build = cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]);
+    let mut build = with_lints(cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]));
     build.args(tests.build.split(' '));
 
     let mut parts = Vec::new();
