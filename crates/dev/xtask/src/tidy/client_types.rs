@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use syn::visit::Visit;
 use syn::{Attribute, Field, Fields, Item, Visibility};
 
-use super::File;
+use super::file::File;
 
 const CLIENT: &str = "crates/clients/client/src";
 const SHARED: [&str; 3] = ["crates/base/types/src", "crates/base/task/src", "crates/ports/api/src"];

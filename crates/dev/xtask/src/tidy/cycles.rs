@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use syn::visit::{self, Visit};
 use syn::{Attribute, ItemMod, ItemUse, UseTree, Visibility};
 
-use super::File;
+use super::file::File;
 
 /// Files that import each other in a cycle can only be understood together.
 const CYCLE_MAX: usize = 10;

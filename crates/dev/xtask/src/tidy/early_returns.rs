@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use syn::visit::{self, Visit};
 use syn::{Expr, ItemFn, Stmt};
 
-use super::File;
+use super::file::File;
 use super::sources::SOAK_ONLY;
 use crate::soaks;
 

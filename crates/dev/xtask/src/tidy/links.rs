@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-use super::File;
+use super::file::File;
 use crate::{page, workspace};
 
 pub(super) fn complaints(pages: &[File]) -> Vec<String> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use toml::Table;
 
-use super::File;
+use super::file::File;
 use crate::shell::{cargo, read};
 
 /// Crates that must not be built: another cryptography library, one that is not linked statically, and two unmaintained ones.

@@ -3,6 +3,7 @@
 mod client_types;
 mod cycles;
 mod early_returns;
+mod file;
 mod links;
 mod manifests;
 mod programs;
@@ -13,19 +14,9 @@ mod shell_syntax;
 mod single_places;
 mod sources;
 
-use std::path::{Path, PathBuf};
-
 use anyhow::{Result, bail};
 
-use crate::workspace;
-
-/// A file of the project.
-#[derive(Debug)]
-struct File {
-    /// The path relative to the root.
-    path: PathBuf,
-    text: String,
-}
+use self::file::{read, read_if};
 
 /// Fails with all violations.
 pub(crate) fn check() -> Result<()> {
@@ -49,13 +40,4 @@ pub(crate) fn check() -> Result<()> {
         bail!("{}", complaints.join("\n"));
     }
     Ok(())
-}
-
-fn read(extension: &str) -> Result<Vec<File>> {
-    read_if(|path| path.extension().is_some_and(|found| found == extension))
-}
-
-fn read_if(is_wanted: impl Fn(&Path) -> bool) -> Result<Vec<File>> {
-    let wanted = workspace::files()?.into_iter().filter(|path| is_wanted(path));
-    wanted.map(|path| Ok(File { text: fs_err::read_to_string(workspace::root().join(&path))?, path })).collect()
 }

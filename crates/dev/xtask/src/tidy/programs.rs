@@ -1,6 +1,6 @@
 //! Checks that services start programs only through `muster-program`, and call `systemctl` only through its wrapper.
 
-use super::File;
+use super::file::File;
 
 /// A way to do a job without the one mechanism for it.
 struct Rule {

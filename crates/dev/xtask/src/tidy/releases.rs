@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::File;
+use super::file::File;
 
 /// Files and folders with these names may know releases.
 const EXEMPT: [&str; 3] = ["migrations", "upgrade", "tests"];

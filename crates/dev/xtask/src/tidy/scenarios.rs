@@ -1,6 +1,6 @@
 //! Checks that a test runs each section of each file of scenarios.
 
-use super::File;
+use super::file::File;
 use crate::page;
 
 const ENDING: &str = ".scenarios.md";

@@ -5,7 +5,7 @@
 use anyhow::{Result, anyhow};
 use syn::buffer::{Cursor, TokenBuffer};
 
-use super::File;
+use super::file::File;
 use super::shell_syntax::{List, Script, is_yaml_key};
 
 /// Commands that tests run for their exit code. After `&&`, any other one may be meant as a conditional action.

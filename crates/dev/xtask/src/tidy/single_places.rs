@@ -1,6 +1,6 @@
 //! Checks that the jobs which one module does for the whole program are done nowhere else.
 
-use super::File;
+use super::file::File;
 
 struct Job {
     /// Code that does the job, in lower case.

@@ -1,6 +1,6 @@
 //! Checks conventions for Rust files.
 
-use super::File;
+use super::file::File;
 
 /// Longest file, in lines.
 const LINES_MAX: usize = 800;
