@@ -12,6 +12,7 @@ pub(crate) mod cleanup;
 pub(crate) mod edition;
 mod former_state;
 mod key_holders;
+mod machine_tables;
 mod node_documents;
 pub mod preview;
 pub(crate) mod reaper;
@@ -20,6 +21,7 @@ mod sentences;
 pub(crate) mod state_files;
 pub(crate) mod steps;
 pub(crate) mod tables;
+mod versions;
 
 pub use self::steps::Steps;
 use self::steps::{ClusterStep, StateStep};
@@ -35,6 +37,7 @@ pub use self::tables::{announce, documents, pending_backup};
 const CLUSTER_STEPS: &[ClusterStep] = &[
     // One step in each line.
     saved_files::add_version,
+    machine_tables::convert_to_text,
     edition::record_defaults,
     sentences::mark_failed_updates,
     sentences::list_failing_checks,

@@ -52,6 +52,7 @@ pub use kept_defaults::{KeptDefaults, describe_kept, kept_in_document};
 pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, within};
 pub use merge::merge as merge_cloud_configs;
 pub use migrations::edition::FormerDefaults;
+pub use migrations::stored_file::stored_tables;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
 pub use render::addresses::OtherAddresses;

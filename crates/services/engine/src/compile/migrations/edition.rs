@@ -1,16 +1,15 @@
 //! Finds the defaults that versions up to 0.5 gave to a file without `edition: 2027`, where they are unsafe to change.
 
-use muster_doc::template::Templates;
 use muster_doc::{SourceMap, Spanned, Tree};
 use muster_spec::{ClusterSpec, Context};
 
+use super::stored_file;
+use crate::compile::Source;
 use crate::compile::assemble::SECTIONS;
 use crate::compile::kept_defaults::{
     FIXED_ADDRESS, KeptDefaults, KeptInGroup, UsedRole, file_in_document, may_lack_fixed_address, vars_of_group,
 };
 use crate::compile::load::{Loader, with_inventories};
-use crate::compile::render::early::EarlyRender;
-use crate::compile::{Source, functions, layers};
 
 const HOMES: &str = "slurm/homes";
 const PRODUCTION: &str = "slurm/production";
@@ -31,13 +30,7 @@ impl FormerDefaults {
     /// The file need not be valid today. If its groups cannot be read, it counts as using all built-in recipes.
     pub fn read(source: &Source, profiles: &[String]) -> Self {
         let mut sources = SourceMap::default();
-        let (tree, mut ignored) = muster_doc::parse_bytes(&mut sources, &source.path, &source.text);
-        let Some(tree) = tree else { return Self::all(false) };
-        let (tree, folders) = layers::with_includes(tree, source, &mut sources, &mut ignored);
-        let tree = layers::with_profiles(tree, profiles, &mut ignored);
-        let mut templates = Templates::new(functions::configure);
-        let tree =
-            EarlyRender { templates: &mut templates, sources: &sources, diagnostics: &mut ignored }.render(&tree);
+        let Some((tree, folders)) = stored_file::read(source, profiles, &mut sources) else { return Self::all(false) };
         let (tree, _) = with_inventories(tree, &folders);
         let (spec, _) = muster_spec::read_with(&tree, &Context { providers: &[] }, SECTIONS);
         let Some(spec) = spec else { return Self::all(has_edition(&tree)) };
@@ -45,7 +38,7 @@ impl FormerDefaults {
         let mut loader = Loader::new(&folders);
         for reference in spec.groups.iter().flat_map(|group| &group.recipes) {
             let name = Spanned { value: reference.value.name.clone(), span: reference.span };
-            loader.load_recipe(&name, &mut sources, &mut ignored);
+            loader.load_recipe(&name, &mut sources, &mut Vec::new());
         }
         Self::of(&tree, &spec, &loader)
     }

@@ -4,6 +4,7 @@
 
 pub(super) mod edition;
 mod machine_hashes;
+pub(super) mod stored_file;
 mod template_rules;
 
 pub(super) use machine_hashes::Blocks;

@@ -1,0 +1,53 @@
+//! Gives the steps access to the stored versions of a cluster.
+
+use std::path::Path;
+
+use muster_app::error::Failure;
+use muster_engine::compile::{self, Source};
+use muster_store::Write;
+use muster_store_sql::migrations::StoredCluster;
+
+use crate::context::Context;
+use crate::file::bundle::Bundle;
+use crate::file::read::folder;
+use crate::state::versions::{current, history};
+
+/// Replaces each version for which `convert` returns another bundle.
+pub(super) fn convert_all(
+    cluster: &StoredCluster,
+    context: &Context,
+    convert: fn(Bundle) -> Result<Option<Bundle>, Failure>,
+) -> Result<(), Failure> {
+    let documents = context.documents_of(&cluster.record.name);
+    let versions = documents.at(history::PREFIX);
+    let mut writes = Vec::new();
+    for found in versions.list()? {
+        // The list of the versions is no bundle, and a damaged version can never be applied.
+        let (Ok(number), Ok(bundle)) = (found.name.parse(), versions.parse::<Bundle>(&found)) else { continue };
+        if let Some(converted) = convert(bundle)? {
+            writes.push(Write::json(history::name_of(number), &converted)?);
+        }
+    }
+
+    if let Some(current) = current::read(&documents)?
+        && let Some(converted) = convert(current.bundle)?
+    {
+        writes.extend(current::writes(current.number, &converted)?);
+    }
+    if !writes.is_empty() {
+        documents.commit(writes)?;
+    }
+    Ok(())
+}
+
+/// Unpacks a bundle, and calls `read` with its cluster file and the folder that stands for `/`.
+pub(super) fn with_source<T>(bundle: &Bundle, read: impl FnOnce(&Source, &Path) -> T) -> Result<T, Failure> {
+    let temporary = tempfile::tempdir()?;
+    bundle.unpack(temporary.path())?;
+    let (file, reach) = bundle.main_file(temporary.path())?;
+    let text = bundle.files.get(&bundle.main).map(|content| content.0.clone()).unwrap_or_default();
+    let source = Source { path: file.display().to_string(), text, folder: folder(&file) };
+
+    let root = reach.root.clone();
+    Ok(compile::within(Some(reach), || read(&source, &root)))
+}
