@@ -22,7 +22,13 @@ async function encode(path: string, file: Blob) {
 
 async function readText(file: File) {
   const content = new Uint8Array(await file.arrayBuffer());
-  return new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[content[0]]).decode(content);
+  // A browser's decoder does not choose UTF-16 by the mark, as the program's does.
+  const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[content[0]];
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(content);
+  } catch {
+    throw new Problem(`${file.name} is not UTF-8`, "save the file as UTF-8; `muster validate` shows the place");
+  }
 }
 
 /** The path of a file within the chosen folder. */
