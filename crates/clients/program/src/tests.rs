@@ -127,9 +127,9 @@ async fn a_caller_that_is_killed_leaves_no_process_and_no_folder() {
 fn the_room_of_a_disk_leaves_out_a_reserve() {
     let room = |printed| Room::parse(printed).map(|room| room.bytes >> 20);
     assert_eq!(room("60 100 1048576\n"), Some(55));
-    assert_eq!(room("4 100 1048576"), Some(0));
+    assert_eq!(room("4 100 1048576"), Some(2));
     assert_eq!(room("1024 1000000 1048576"), Some(512));
-    assert!(room("0 0 4096") > Some(1 << 30));
+    assert_eq!(room("0 0 4096"), Some(1 << 40));
     assert_eq!(room("stat: not found"), None);
     assert!(room(&shell(Room::SCRIPT, Path::new("/"), LONG).run_blocking().unwrap().text()).is_some());
 }

@@ -97,8 +97,9 @@ pub(super) async fn succeed(context: &mut Context<'_>, name: &str, arguments: &[
 /// Like `run`, for a program that fills a temporary folder of the caller. It is ended when the disk has only its reserve left.
 /// If the agent dies, the program is killed and the folder is deleted.
 pub(super) async fn fill(context: &mut Context<'_>, command: Command, folder: &Path) -> Result<i32, StepError> {
-    let (code, _) = run_watched(context, command, Some(folder)).await?;
-    if Room::is_used_up(folder) { Err(StepError::no_room(folder)) } else { Ok(code) }
+    let room = Room::of(folder).map_err(StepError::read(folder))?;
+    let (code, _) = run_watched(context, command, Some((folder, room))).await?;
+    if room.is_used_up(folder) { Err(StepError::no_room(folder)) } else { Ok(code) }
 }
 
 /// Fails unless this much can be written into the folder.
@@ -132,13 +133,13 @@ pub(super) async fn run_to_end(context: &mut Context<'_>, command: Command) -> R
 async fn run_watched(
     context: &mut Context<'_>,
     command: Command,
-    filled_folder: Option<&Path>,
+    filled_folder: Option<(&Path, Room)>,
 ) -> Result<(i32, Output), StepError> {
     let name = command.get_program().to_string_lossy().into_owned();
     let failed = |source: io::Error| StepError::Program { program: name.clone(), source };
     let (command, mut opener) = gated(&command).map_err(failed)?;
     let mut running = Running::start(command).map_err(failed)?;
-    let mut keeper = filled_folder.map(Keeper::start).transpose().map_err(failed)?;
+    let mut keeper = filled_folder.map(|(folder, _)| Keeper::start(folder)).transpose().map_err(failed)?;
     if let Some(keeper) = &mut keeper {
         keeper.watch(&running.process).map_err(failed)?;
     }
@@ -175,9 +176,9 @@ async fn run_watched(
     Ok((ended?, running.output))
 }
 
-async fn until_full(folder: Option<&Path>) -> StepError {
-    let Some(folder) = folder else { return std::future::pending().await };
-    while !Room::is_used_up(folder) {
+async fn until_full(filled_folder: Option<(&Path, Room)>) -> StepError {
+    let Some((folder, room)) = filled_folder else { return std::future::pending().await };
+    while !room.is_used_up(folder) {
         tokio::time::sleep(ROOM_INTERVAL).await;
     }
     StepError::no_room(folder)

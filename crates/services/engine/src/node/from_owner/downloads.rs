@@ -115,7 +115,7 @@ async fn fetch(source: &Source, limit: Duration) -> io::Result<TempDir> {
             place.display()
         ))
     };
-    let finished = match program.stopping_when(|| Room::is_used_up(folder.path())).run().await {
+    let finished = match program.stopping_when(|| room.is_used_up(folder.path())).run().await {
         Err(RunError::Stopped) => return Err(no_room()),
         result => result?,
     };

@@ -23,12 +23,12 @@ const NEW: &str = ".muster-new";
 
 const KEPT_BYTES_MAX: u64 = 512 << 20;
 
-/// A file with the right checksum. Dropping this value deletes the file, so a step that fails leaves no download.
+/// A file with the right checksum. Dropping this value deletes a new file, so a step that fails leaves no download.
 pub(super) struct Fetched {
     path: PathBuf,
     /// Where `keep` moves it.
     kept_path: PathBuf,
-    is_kept: bool,
+    is_settled: bool,
 }
 
 impl Fetched {
@@ -38,20 +38,26 @@ impl Fetched {
 
     /// After its installation.
     pub(super) fn keep(mut self) -> Result<(), StepError> {
+        self.is_settled = true;
         let file = fs_err::File::open(&self.path).map_err(StepError::read(&self.path))?;
         if file.metadata().map_err(StepError::read(&self.path))?.len() > KEPT_BYTES_MAX {
-            return Ok(());
+            return fs_err::remove_file(&self.path).map_err(StepError::write(&self.path));
         }
         file.file().set_modified(SystemTime::now()).map_err(StepError::write(&self.path))?;
-        fs_err::rename(&self.path, &self.kept_path).map_err(StepError::write(&self.kept_path))?;
-        self.is_kept = true;
-        Ok(())
+        fs_err::rename(&self.path, &self.kept_path).map_err(StepError::write(&self.kept_path))
+    }
+
+    /// A file from before this run may be needed for a revert, unless it takes more space than its disk has left.
+    fn is_worth_keeping(&self) -> bool {
+        let has_room = || Ok::<_, io::Error>(fs_err::metadata(&self.path)?.len() <= Room::of(&self.path)?.bytes);
+        self.path == self.kept_path && has_room().unwrap_or(false)
     }
 }
 
 impl Drop for Fetched {
     fn drop(&mut self) {
-        if !self.is_kept
+        if !self.is_settled
+            && !self.is_worth_keeping()
             && let Err(error) = fs_err::remove_file(&self.path)
         {
             tracing::warn!(%error, "cannot delete a download");
@@ -62,7 +68,7 @@ impl Drop for Fetched {
 pub(super) async fn fetch(source: &Source, context: &mut Context<'_>) -> Result<Fetched, StepError> {
     let path = fetch_with_retries(source, "3", context).await?;
     let kept_path = context.scratch.with_file_name(DOWNLOADS).join(source.file_name());
-    Ok(Fetched { path, kept_path, is_kept: false })
+    Ok(Fetched { path, kept_path, is_settled: false })
 }
 
 /// Before any step runs. A server that cannot be reached is an error only if the owner has offered to fetch the source:
