@@ -15,11 +15,14 @@ use muster_api::ConfigPhase;
 use muster_types::Generation;
 use serde::{Deserialize, Serialize};
 
+use super::revocation::reserve;
 use crate::node::records::{self, DamagedRecords, Loss};
 
 const VERSION: u32 = 1;
 pub(super) const FILE: &str = "journal";
 const FLUSHED_FILE: &str = "journal.flushed";
+/// Exists from the discovery of damage until the next document.
+const LOST_FILE: &str = "journal.lost";
 /// The file is rewritten when it has grown by this much.
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
 
@@ -131,6 +134,7 @@ enum Record {
 
 /// The state according to the journal.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Facts {
     pub(super) generation: Generation,
     /// Empty if there was no document yet.
@@ -150,6 +154,8 @@ pub(super) struct Facts {
     pub(super) has_succeeded: bool,
     /// The owner has not seen the document succeed, as after a killed run. The journal does not store this.
     pub(super) is_unrecorded: bool,
+    /// The journal was damaged, so more steps may be done than it shows.
+    pub(super) has_lost_records: bool,
 }
 
 impl Facts {
@@ -274,13 +280,9 @@ impl Journal {
         let flushed: Option<u64> = records::read_or_ignore(&folder.join(FLUSHED_FILE));
         let is_unreadable = good == 0 && fs_err::metadata(&path).is_ok_and(|found| found.len() > 0);
         if is_unreadable || flushed.is_some_and(|flushed| good < flushed) {
-            // Without the document, nothing tells which of its files give access.
-            let loss = if good == 0 { Loss::Access } else { Loss::Other };
-            DamagedRecords::of(folder).keep_copy(&path, &fs_err::read(&path).unwrap_or_default(), loss)?;
+            note_damage(folder, good == 0)?;
         }
-        if is_unreadable {
-            fs_err::rename(&path, folder.join("journal.unreadable"))?;
-        }
+        facts.has_lost_records = folder.join(LOST_FILE).try_exists()?;
         let file = open_append(&path)?;
         if file.metadata()?.len() > good {
             tracing::warn!(path = %path.display(), "removing an incomplete record at the end of the journal");
@@ -315,7 +317,7 @@ impl Journal {
     /// The same, and all its records are readable.
     pub(super) fn is_intact(&self) -> bool {
         let readable = fs_err::File::open(&self.path).and_then(|file| replay(file, &mut Facts::default(), &mut None));
-        self.has_its_length() && readable.is_ok_and(|length| length == self.length)
+        !self.facts.has_lost_records && self.has_its_length() && readable.is_ok_and(|length| length == self.length)
     }
 
     /// Switches to another document. A newer generation may have arrived while its journal was being written.
@@ -328,8 +330,13 @@ impl Journal {
         self.file = open_append(&self.path)?;
         (self.length, self.begun) = (length, length);
         self.note_flushed();
-        let newest = std::mem::replace(&mut self.facts, facts).generation;
-        self.raise(newest)
+        let former = std::mem::replace(&mut self.facts, facts);
+        if self.facts.hash.is_empty() {
+            self.facts.has_lost_records = former.has_lost_records;
+        } else if former.has_lost_records {
+            records::remove(&self.path.with_file_name(LOST_FILE))?;
+        }
+        self.raise(former.generation)
     }
 
     /// The path of a file that can replace the journal.
@@ -417,6 +424,23 @@ impl Journal {
         self.facts.take(record);
         Ok(())
     }
+}
+
+/// Needs no free space, since a full disk must not keep the agent from starting.
+fn note_damage(folder: &Path, has_lost_document: bool) -> io::Result<()> {
+    let path = folder.join(FILE);
+    // Without the document, nothing tells which of its files give access.
+    let loss = if has_lost_document { Loss::Access } else { Loss::Other };
+    let damaged = DamagedRecords::of(folder);
+    let copied = damaged.keep_copy(&path, &fs_err::read(&path).unwrap_or_default(), loss).or_else(|_| {
+        let _space = reserve::release(folder);
+        damaged.keep_copy(&path, &[], loss)
+    });
+    copied.unwrap_or_else(|error| tracing::error!(%error, "cannot keep a copy of the damaged journal"));
+
+    let flushed = folder.join(FLUSHED_FILE);
+    fs_err::rename(if flushed.try_exists()? { flushed } else { path }, folder.join(LOST_FILE))?;
+    fs_err::File::open(folder)?.sync_all()
 }
 
 fn open_append(path: &Path) -> io::Result<fs_err::File> {

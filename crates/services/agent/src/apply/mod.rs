@@ -167,12 +167,16 @@ impl Shared {
     ) -> Result<(Vec<Done>, List), ApplyRefusal> {
         let (facts, slots) = self.progress(origins);
         let list = List::read(&self.folder).map_err(ApplyRefusal::Journal)?;
-        let carried = match done_before {
+        let mut carried = match done_before {
             Some(done) => plan::carry_back(&facts, done, new, &list)?,
             None => plan::carry(&facts, &slots, new, &list)?,
         };
         let run = self.lock().run.clone();
         let old = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        // A node that has never completed a document has nothing to lose by a repetition.
+        if facts.has_lost_records && origins.recorded.is_some() {
+            carried.extend(plan::possibly_run(new, run.as_ref().map(|run| run.steps()), &carried));
+        }
         let list =
             list.after(&Transition { machine: &self.machine, old, facts: &facts, new, carried: &carried, origins });
         Ok((carried, list))
@@ -419,12 +423,17 @@ impl Shared {
         let run = Run::new(facts.hash.clone(), &document, warnings, facts.step_timeout);
         let rebooted = matches!(&facts.finished, Some((ConfigPhase::Done, boot)) if *boot != self.boot_id);
         let run = Arc::new(if rebooted { run.of_boot() } else { run });
-        if let Err(error) = withheld
-            && (rebooted || facts.finished.is_none())
-        {
-            let message = format!(
-                "no step runs, since it could give back access that has ended: {error} (hint: run `muster up`)"
-            );
+        let obstacle = match withheld {
+            Err(error) if rebooted || facts.finished.is_none() => {
+                Some(format!("it could give back access that has ended: {error}"))
+            }
+            _ if facts.has_lost_records && facts.finished.is_none() => {
+                Some("the damaged journal does not show which commands have run".to_owned())
+            }
+            _ => None,
+        };
+        if let Some(obstacle) = obstacle {
+            let message = format!("no step runs, since {obstacle} (hint: run `muster up`)");
             self.restore(&run, &document, &facts);
             run.failed(run.add(revocation::STEP), 0, Failure { exit_code: None, message, last_lines: Vec::new() });
             run.finish(ConfigPhase::Failed);

@@ -9,6 +9,8 @@ use super::progress::Slot;
 use super::removal::List;
 use super::steps::undo::digest;
 
+pub(super) const POSSIBLY_RUN: &str = "it counts as done, since the damaged journal does not show whether it has run";
+
 /// The steps of the new document that are already done.
 pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &List) -> Result<Vec<Done>, ApplyRefusal> {
     let is_matched_by_id = |step: &&Step| !matches!(step.kind, StepKind::Command(_)) && addition(step).is_none();
@@ -47,6 +49,24 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
     let steps = misfits.iter().map(|misfit| misfit.id.as_str().to_owned()).collect();
     let reasons: Vec<String> = misfits.into_iter().map(|misfit| misfit.reason).collect();
     Err(ApplyRefusal::Replace { steps, reason: reasons.join("; ") })
+}
+
+/// The commands that must run only once, and whose records a damaged journal may have lost. `old`: its document, if that is known.
+pub(super) fn possibly_run(new: &CloudConfig, old: Option<&[Step]>, carried: &[Done]) -> Vec<Done> {
+    let is_in_doubt = |step: &&Step| {
+        matches!(step.kind, StepKind::Command(_))
+            && step.class == Class::Once { rerun: false }
+            && old.is_none_or(|old| old.iter().any(|earlier| earlier.hash == step.hash))
+            && !carried.iter().any(|done| done.id == step.id.as_str())
+    };
+    let as_done = |step: &Step| Done {
+        id: step.id.to_string(),
+        hash: step.hash.to_string(),
+        carried: true,
+        detail: Some(POSSIBLY_RUN.to_owned()),
+        ..Done::default()
+    };
+    new.steps.iter().filter(is_in_doubt).map(as_done).collect()
 }
 
 /// A command with `repeat: false` that has run before it left an earlier document.

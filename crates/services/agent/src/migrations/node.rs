@@ -102,8 +102,10 @@ impl Node<'_> {
         read(&self.state_dir.join(name))
     }
 
+    /// Leaves a damaged record to the agent, which reports it. Only an agent of this release can end access on the node.
     pub(super) fn read_json(&self, name: &str) -> Result<Option<Value>, StepError> {
-        records::read(&self.state_dir.join(name)).map_err(|error| self.unreadable(name, error))
+        let read = records::read_or_repair(&self.state_dir.join(name), records::parse_json, |_| Ok(None));
+        read.map_err(|error| self.unreadable(name, error))
     }
 
     /// Empty if the node has got none.

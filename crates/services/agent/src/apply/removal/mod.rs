@@ -144,6 +144,7 @@ impl List {
 
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
     async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, cause: Cause) -> Result<bool, StepError> {
+        undoer.require_record_of_rights(&entry.effect.item)?;
         let assessment = undoer.assess(&entry.effect);
         // It may look edited until a host that has written it later has undone its version.
         let is_shared = cause != Cause::NamedByUser && undoer.is_shared(&entry.effect.item);

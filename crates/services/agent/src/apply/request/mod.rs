@@ -204,6 +204,9 @@ impl Shared {
         if facts.hash != request.hash || !self.journal(|journal| journal.is_intact()) {
             let former = self.lock().run.clone();
             warnings.extend(former.iter().flat_map(|run| plan::left_over(&facts, run.steps(), &document)));
+            let in_doubt = carried.iter().filter(|done| done.detail.as_deref() == Some(plan::POSSIBLY_RUN));
+            let in_doubt = in_doubt.filter(|_| facts.has_lost_records);
+            warnings.extend(in_doubt.map(|done| format!("{}: {}", done.id, plan::POSSIBLY_RUN)));
             let opening = Opening {
                 generation: request.generation,
                 hash: request.hash.clone(),

@@ -3,7 +3,7 @@
 mod damage;
 mod early;
 mod people;
-mod reserve;
+pub(super) mod reserve;
 mod sessions;
 
 use std::collections::BTreeSet;

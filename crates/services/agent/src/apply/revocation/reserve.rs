@@ -7,7 +7,7 @@ const FILE: &str = "reserve";
 const BYTES: u64 = 256 * 1024;
 
 /// The space is free until this is dropped.
-pub(super) struct Released<'a>(&'a Path);
+pub(in crate::apply) struct Released<'a>(&'a Path);
 
 /// Takes as much of the space as there is.
 pub(super) fn fill(folder: &Path) {
@@ -22,7 +22,7 @@ pub(super) fn fill(folder: &Path) {
 }
 
 /// `None` if the node has no reserve.
-pub(super) fn release(folder: &Path) -> Option<Released<'_>> {
+pub(in crate::apply) fn release(folder: &Path) -> Option<Released<'_>> {
     fs_err::remove_file(folder.join(FILE)).ok().map(|()| Released(folder))
 }
 

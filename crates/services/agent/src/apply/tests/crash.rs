@@ -182,7 +182,9 @@ async fn a_torn_journal_loses_its_last_line_only() {
     let path = node.state_dir().join("apply/journal");
     let whole = fs_err::read(&path).unwrap();
     for (cut, log) in [(whole.len() - 3, "a\nb\n"), (whole.len() * 3 / 4, "a\nb\n")] {
+        // A power failure tears only what was not flushed.
         fs_err::write(&path, &whole[..cut]).unwrap();
+        fs_err::remove_file(path.with_extension("flushed")).unwrap();
         let agent = node.agent();
         super::until(async || agent.outcomes().starts_with("Done")).await;
         agent.end().await;
@@ -192,7 +194,7 @@ async fn a_torn_journal_loses_its_last_line_only() {
     fs_err::write(&path, "garbage\n").unwrap();
     let agent = node.agent();
     assert!(agent.applier.state().is_none());
-    assert!(super::exists(&node.state_dir().join("apply/journal.unreadable")));
+    assert!(super::exists(&node.state_dir().join("apply/damaged/journal.access")));
     assert_eq!(last(&agent.apply("runcmd: [echo c >> log]").await), "Done 1/1");
 }
 

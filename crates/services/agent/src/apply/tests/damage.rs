@@ -130,6 +130,10 @@ impl Agent {
     }
 }
 
+fn password(hash: &str) -> String {
+    format!("users: [{{name: anna, hashed_passwd: $6$salt${hash}, lock_passwd: false}}]")
+}
+
 fn motd(text: &str) -> String {
     format!("write_files: [{{path: /etc/motd, content: {text}}}]\n")
 }
@@ -260,18 +264,74 @@ async fn a_damaged_backup_does_not_replace_a_file() {
 }
 
 #[tokio::test]
-async fn a_password_whose_record_is_damaged_does_not_count_as_revoked() {
-    for damage in DAMAGES {
+async fn a_password_whose_record_is_damaged_is_locked_also_after_the_remedy() {
+    for (damage, is_early) in DAMAGES.into_iter().flat_map(|damage| [(damage, false), (damage, true)]) {
         let node = Node::with_anna();
         node.write("var/lib/muster-host/claim.json", "{}");
         let agent = node.agent();
-        agent.succeeds("users: [{name: anna, hashed_passwd: $6$salt$hash, lock_passwd: false}]").await;
+        agent.succeeds(&password("first")).await;
         damage.apply(&node.change("var/lib/muster-host/changes", r#""name":"anna","index":1"#));
+        // The new record takes the first password for the host's own.
+        agent.succeeds(&password("second")).await;
+        agent.follow_remedy();
 
-        assert!(agent.revoke_early(ENDED).await.concat().contains("was damaged"));
-        agent.fails(request(1, ENDED), "was damaged").await;
-        assert!(node.read("etc/shadow").contains("$6$salt$hash"));
+        if is_early {
+            assert_eq!(agent.revoke_early(ENDED).await, [""; 0]);
+        } else {
+            agent.succeeds(ENDED).await;
+        }
+        assert!(node.read("etc/shadow").starts_with("anna:!$6$salt$second:"), "{}", node.read("etc/shadow"));
     }
+}
+
+#[tokio::test]
+async fn a_sudo_rule_whose_record_is_damaged_fails_its_removal_until_it_is_deleted() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.succeeds("write_files: [{path: /etc/sudoers.d/bob, content: bob ALL=ALL}]").await;
+    Damage::Half.apply(&node.change("var/lib/muster/apply/changes", r#"sudoers.d/bob""#));
+
+    agent.fails(request(1, NOTHING), "delete /etc/sudoers.d/bob on the node").await;
+    agent.follow_remedy();
+    agent.fails(request(1, NOTHING), "access remains").await;
+    fs_err::remove_file(node.root().join("etc/sudoers.d/bob")).unwrap();
+    agent.succeeds(NOTHING).await;
+}
+
+#[tokio::test]
+async fn no_command_runs_again_after_the_journal_was_damaged() {
+    let (first, both) = ("runcmd: [echo one >> log]", "runcmd: [echo one >> log, echo two >> log]");
+    for damage in DAMAGES {
+        let node = Node::new();
+        let agent = node.agent();
+        agent.succeeds(first).await;
+        agent.end().await;
+        damage.apply(&node.record("journal"));
+        let agent = node.agent();
+        agent.follow_remedy();
+        agent.end().await;
+
+        let agent = node.agent();
+        for document in [first, both] {
+            let mut order = request(1, document);
+            order.origins.recorded = Some(document_hash(first));
+            assert!(last(&reported(agent.applier.apply(order).await.unwrap()).await).starts_with("Done"));
+        }
+        assert_eq!(node.read("log"), "one\ntwo\n", "{damage:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_agent_starts_although_it_cannot_keep_a_copy_of_its_damaged_journal() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.succeeds("runcmd: [echo one >> log]").await;
+    agent.end().await;
+    Damage::LineEnd.apply(&node.record("journal"));
+    std::os::unix::fs::symlink("nowhere", node.record("damaged")).unwrap();
+
+    assert_eq!(node.agent().applier.state().unwrap().phase, ConfigPhase::Failed);
+    assert_eq!(node.read("log"), "one\n");
 }
 
 #[tokio::test]

@@ -42,7 +42,9 @@ impl Ledger<'_> {
 
     /// The caller holds the lock of the account files.
     pub(crate) fn undo_password(&self, user: &str) -> Result<(), StepError> {
-        self.require_known_field(SHADOW, user, HASH)?;
+        if self.has_lost_field(SHADOW, user, HASH)? {
+            return self.lock_password(user);
+        }
         let mut changes = Vec::new();
         for index in [HASH, LAST_CHANGE] {
             changes.extend(self.get(&field_key(SHADOW, user, index))?);
@@ -51,9 +53,19 @@ impl Ledger<'_> {
     }
 
     /// Without its records, a value of the cluster would look like somebody else's, and stay.
-    pub(super) fn require_known_field(&self, file: &str, user: &str, index: usize) -> Result<(), StepError> {
-        self.require_undamaged(&Account::User(user.to_owned()).key())?;
-        self.require_undamaged(&field_key(file, user, index))
+    pub(super) fn has_lost_field(&self, file: &str, user: &str, index: usize) -> Result<bool, StepError> {
+        Ok(self.is_lost(&Account::User(user.to_owned()).key())? || self.is_lost(&field_key(file, user, index))?)
+    }
+
+    /// The password may be the user's own by now, so a person can unlock it.
+    fn lock_password(&self, user: &str) -> Result<(), StepError> {
+        let mut shadow = Table::load(self.machine, SHADOW, 0o600)?;
+        let Some(hash) = shadow.bytes(user, HASH).filter(|hash| is_usable(hash)) else { return Ok(()) };
+        let locked = [b"!", hash].concat();
+        shadow.replace(user, HASH, &locked);
+        shadow.save(self.machine)?;
+        self.machine.warn(format!("the password of {user} is locked, since the record of its earlier one was damaged"));
+        Ok(())
     }
 
     /// Names the created users who can still log in with a password.

@@ -20,6 +20,8 @@ pub(crate) const HOME: &str = "/var/lib/muster-host";
 const OWN_RECORDS: &str = "/var/lib/muster/apply/changes";
 /// For content of others that would be lost otherwise. It outlives the cluster.
 const SAVED: &str = "/var/backups/muster";
+/// The extension of the empty file that marks a record as lost.
+const LOST: &str = "lost";
 
 /// The changes of a node.
 pub(crate) struct Ledger<'a> {
@@ -92,6 +94,10 @@ impl<'a> Ledger<'a> {
                 let name = Path::new(backup.file_name().unwrap_or_default());
                 self.save(name, &fs_err::read(&backup)?).map_err(io::Error::other)?;
             }
+            // Unlike the damaged record, this mark outlasts the remedy of the status, and a new record of the same thing.
+            if path == name {
+                fs_err::File::create(path.with_extension(LOST))?;
+            }
             self.damaged_records().take_as(path, name, Loss::Other).map(|()| None)
         };
         records::read_or_repair(path, records::parse_json, set_aside).map_err(StepError::read(path))
@@ -101,17 +107,25 @@ impl<'a> Ledger<'a> {
         DamagedRecords::of(&self.folder)
     }
 
-    /// Fails if the record with this key was damaged, until somebody has deleted its remains.
-    pub(super) fn require_undamaged(&self, key: &str) -> Result<(), StepError> {
+    /// Whether the record with this key was damaged. Nothing then shows what the host had before the cluster.
+    pub(super) fn is_lost(&self, key: &str) -> Result<bool, StepError> {
         self.get(key)?;
         let _own = FileUser::own();
-        let path = self.path(key, "json");
-        let damaged = self.damaged_records();
-        if !damaged.has(&path, Loss::Other) {
-            return Ok(());
-        }
-        let remedy = format!("check the account by hand, then delete {} on the node", damaged.folder().display());
-        Err(StepError::read(&path)(io::Error::other(format!("this record of `{key}` was damaged; {remedy}"))))
+        let mark = self.path(key, LOST);
+        mark.try_exists().map_err(StepError::read(&mark))
+    }
+
+    /// When nothing is left of what the record has described.
+    pub(super) fn end_loss(&self, key: &str) -> Result<(), StepError> {
+        let _own = FileUser::own();
+        let mark = self.path(key, LOST);
+        records::remove(&mark).map_err(StepError::write(&mark))
+    }
+
+    /// For access that cannot be ended without its record. `remedy`: what a person can do instead.
+    pub(super) fn lost_access(&self, key: &str, remedy: &str) -> StepError {
+        let message = format!("this record was damaged, so access remains; {remedy}");
+        StepError::read(&self.path(key, "json"))(io::Error::other(message))
     }
 
     pub(super) fn write_json(&self, path: &Path, value: &impl Serialize) -> Result<(), StepError> {

@@ -143,17 +143,25 @@ async fn a_migration_continues_after_a_kill_between_any_two_files() {
 }
 
 #[tokio::test]
-async fn the_agent_does_not_start_with_files_that_it_cannot_convert() {
-    for name in ["journal", "removed.json", "trial.json"] {
-        let node = host_of("0.4");
-        let hash = document_hash(&stored_document(&node));
-        shell(&node, &format!("cd ../state/apply; mv {name} sound; echo damaged > {name}"));
-        let error = Applier::open(config_in(node.folder.path(), &node.boot, false), Supervisor::new()).unwrap_err();
-        assert!(matches!(error, ApplyError::Migration(_)) && error.to_string().contains(name), "{error}");
+async fn the_agent_does_not_start_with_a_journal_that_it_cannot_convert() {
+    let node = host_of("0.4");
+    let hash = document_hash(&stored_document(&node));
+    shell(&node, "cd ../state/apply; mv journal sound; echo damaged > journal");
+    let error = Applier::open(config_in(node.folder.path(), &node.boot, false), Supervisor::new()).unwrap_err();
+    assert!(matches!(error, ApplyError::Migration(_)) && error.to_string().contains("journal"), "{error}");
 
-        shell(&node, &format!("cd ../state/apply; mv sound {name}"));
-        assert_taken_over(&node, &hash).await;
-    }
+    shell(&node, "cd ../state/apply; mv sound journal");
+    assert_taken_over(&node, &hash).await;
+}
+
+#[tokio::test]
+async fn other_damaged_records_hold_up_no_upgrade() {
+    let node = host_of("0.4");
+    shell(&node, "cd ../state/apply; echo damaged > removed.json; echo damaged > trial.json");
+    let agent = node.agent();
+    assert!(last(&apply(&agent, EMPTY).await).starts_with("Done"), "{}", agent.outcomes());
+    let reported = format!("{:?}", agent.applier.damaged_records().unwrap());
+    assert!(reported.contains("removed.json"), "{reported}");
 }
 
 #[tokio::test]

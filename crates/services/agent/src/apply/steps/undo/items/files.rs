@@ -47,6 +47,23 @@ impl Undoer<'_> {
         self.ledger().save(&file.path, &found.content).map(Some)
     }
 
+    /// A list of rights whose record is lost would only be listed as kept, and its access would remain.
+    pub(in crate::apply) fn require_record_of_rights(&self, item: &Item) -> Result<(), StepError> {
+        let Some(name) = item.path().filter(|_| item.is_list_of_rights()) else { return Ok(()) };
+        // Its assessment reports a path that cannot be read.
+        let Ok(path) = resolve(self.machine, name) else { return Ok(()) };
+        let ledger = self.ledger();
+        let key = ledger.new_file(&path).key();
+        if !ledger.is_lost(&key)? {
+            return Ok(());
+        }
+        if path.exists() {
+            Err(ledger.lost_access(&key, &format!("delete {name} on the node")))
+        } else {
+            ledger.end_loss(&key)
+        }
+    }
+
     pub(super) fn assess_file(&self, path: &str) -> Result<Assessment, StepError> {
         let Some((found, file)) = self.recorded(path)?.filter(|(_, file)| file.written.is_some()) else {
             return self.assess_unrecorded(path);

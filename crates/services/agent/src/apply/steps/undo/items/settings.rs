@@ -6,7 +6,7 @@ use muster_cloudinit::{AccountField, Secret, StepKind, User};
 
 use super::{Assessment, Undoer};
 use crate::apply::steps::StepError;
-use crate::apply::steps::account_files::Table;
+use crate::apply::steps::account_files::{Table, is_usable};
 use crate::apply::steps::accounts::{self, Accounts};
 use crate::apply::steps::undo::accounts::earlier_hash;
 use crate::apply::steps::undo::change::{Account, digest, field_key};
@@ -23,8 +23,20 @@ impl Undoer<'_> {
         let (file, index) = place(field);
         let table = Table::load(self.machine, file, 0o600)?;
         let Some(current) = table.field(user, index) else { return Ok(Assessment::Gone) };
-        if matches!(field, AccountField::Password | AccountField::PrimaryGroup) {
-            ledger.require_known_field(file, user, index)?;
+        if field == AccountField::Password && ledger.has_lost_field(file, user, index)? {
+            let is_open = is_usable(current.as_bytes());
+            return Ok(if is_open {
+                Assessment::Undo("it is locked, since its record was damaged")
+            } else {
+                Assessment::Gone
+            });
+        }
+        if field == AccountField::PrimaryGroup && ledger.has_lost_field(file, user, index)? {
+            let group = self.machine.directory().group(value)?;
+            if current == group.map_or_else(|| value.to_owned(), |group| group.gid.to_string()) {
+                let remedy = format!("give {user} another group with `usermod -g`");
+                return Err(ledger.lost_access(&field_key(file, user, index), &remedy));
+            }
         }
 
         let is_own = if field == AccountField::Password {
