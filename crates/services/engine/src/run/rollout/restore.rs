@@ -11,6 +11,7 @@ use super::agent::TrialAgent;
 use super::certificates::{Moment, take_back};
 use crate::EngineError;
 use crate::agents::link::Invitation;
+use crate::compile::NodeValues;
 use crate::inspect::health_checks::wait_for_checks;
 use crate::run::RunContext;
 
@@ -35,6 +36,8 @@ pub(super) fn reset_document(record: &mut NodeRecord) {
     if let Some(former) = record.trial.as_ref().and_then(|trial| trial.former.as_ref()) {
         record.document.clone_from(&former.document);
         record.document_hash.clone_from(&former.document_hash);
+        // It may have been recorded for the edited file.
+        record.values.remove(NodeValues::RAN_AS);
     }
 }
 
