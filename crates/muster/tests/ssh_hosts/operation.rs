@@ -27,6 +27,14 @@ fn the_password_is_asked_once_and_is_neither_shown_nor_stored() {
 #[test]
 fn a_plan_shows_the_changes_against_the_files_on_the_hosts() {
     let lab = Lab::new(2);
+    lab.hosts.run("a1", "echo 'password = old-word' >/etc/app.conf");
+    lab.describe(
+        r#"hosts: [a1], files: { /etc/app.conf: "password = new-word\nPasswordAuthentication no\n", /etc/api-token: new-word }"#,
+    );
+    let plan = lab.muster("plan --diff").success();
+    assert_says(&plan, &["-password = <secret>\n+password = <secret>\n+PasswordAuthentication no\n"]);
+    assert!(!plan.says("old-word") && !plan.says("new-word"), "{plan}");
+
     lab.hosts.run("a1", "echo old >/etc/lab; echo old key >/etc/key; chmod 600 /etc/key");
     lab.describe(
         r#"hosts: [a1, a2], files: { /etc/lab: "new\n", /etc/key: new key, /etc/own: "at {{ node.address }}\n" }"#,

@@ -66,6 +66,10 @@ fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     assert_says(&lab.muster("plan --diff").success(), &["in use for /var/disk: the mount is refused"]);
     assert_says(&lab.muster("up").exits(64), &["/data is in use for /var/disk", "/nfs is in use for server"]);
     lab.hosts.run("a1", "test ! -e /etc/first -a ! -e /var/lib/muster-host");
+
+    lab.describe("hosts: [a1], cloud_init: { users: [{ name: asked, uid: 7 }] }");
+    assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the id of asked changes"]);
+    lab.hosts.run("a1", "test ! -e /var/lib/muster-host");
     // The line of a mount that has failed is the cluster's own.
     lab.describe("hosts: [a1], cloud_init: { mounts: [[mistyped, /mnt, no-such-type, defaults]] }");
     lab.muster("up").exits(1);
@@ -306,12 +310,4 @@ fn all_edits_of_an_administrator_survive_up_and_down() {
         );
         assert_eq!(lab.hosts.run("a1", &own), "", "MUSTER_SEED={seed}");
     }
-}
-
-#[test]
-fn another_uid_is_refused_before_the_host_is_claimed() {
-    let lab = Lab::new(1);
-    lab.describe("hosts: [a1], cloud_init: { users: [{ name: asked, uid: 7 }] }");
-    assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the id of asked changes"]);
-    lab.hosts.run("a1", "test ! -e /var/lib/muster-host");
 }

@@ -14,6 +14,14 @@ pub(super) fn with_file(file: &str) -> Setup {
     setup
 }
 
+/// Needs no QEMU.
+#[track_caller]
+pub(super) fn assert_valid(file: &str) {
+    let sandbox = Sandbox::new(program!());
+    sandbox.write("cluster.yaml", file);
+    sandbox.muster(&["validate", "--provider", "qemu"]).success();
+}
+
 #[test]
 #[ignore = "soak vms"]
 fn the_guide_s_machines_use_lvm_nfs_and_snapshots() {
@@ -110,7 +118,7 @@ fn cloud_init_starts_the_agent_of_an_imported_image_at_each_boot_with_uefi() {
 
 #[test]
 fn the_files_of_the_guide_and_of_slurm_are_valid() {
-    with_file(&guide::blocks(GUIDE)[0].text);
-    with_file(GROUP);
-    with_file(include_str!("../../../../../examples/slurm.yaml"));
+    assert_valid(&guide::blocks(GUIDE)[0].text);
+    assert_valid(GROUP);
+    assert_valid(include_str!("../../../../../examples/slurm.yaml"));
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster_testkit::{Running, figure, guide, scenarios, wait_for};
 
-use super::debian::with_file;
+use super::debian::{assert_valid, with_file};
 use super::{LONG, Setup};
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/volumes.md");
@@ -223,8 +223,8 @@ fn cut_power(setup: &Setup, running: &Running, step: &str, program: &str) -> boo
 
 #[test]
 fn files_with_volumes_are_valid() {
-    with_file(&guide::blocks(GUIDE)[0].text);
-    with_file(SITE);
+    assert_valid(&guide::blocks(GUIDE)[0].text);
+    assert_valid(SITE);
 }
 
 #[test]

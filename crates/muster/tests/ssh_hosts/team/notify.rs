@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use muster_testkit::{Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, wait_for};
+use muster_testkit::{
+    Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, guide, wait_for,
+};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -41,7 +43,11 @@ impl WebServer {
     }
 }
 
-fn serve(lab: &Lab, options: &[&str]) -> Running {
+fn without_hosts() -> muster_testkit::Lab<()> {
+    muster_testkit::Lab::with(Sandbox::new(crate::program()), ())
+}
+
+fn serve<E>(lab: &muster_testkit::Lab<E>, options: &[&str]) -> Running {
     let mut controller = lab.sandbox.start(&[&["serve", "--jsonl", "--listen", ANY_PORT], options].concat());
     assert!(controller.wait_line(PATIENCE, |_| true).is_some(), "{}", controller.stderr());
     controller
@@ -64,13 +70,13 @@ fn outbox(lab: &Lab) -> Value {
     lab.sandbox.documents().json("clusters/lab/notify-outbox").unwrap().unwrap_or_default()
 }
 
-fn backups(lab: &Lab) -> Vec<PathBuf> {
+fn backups<E>(lab: &muster_testkit::Lab<E>) -> Vec<PathBuf> {
     let entries = fs_err::read_dir(lab.sandbox.work().join("backups")).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "muster-backup")).collect()
 }
 
-fn serve_with_backups(lab: &Lab, every: &str) -> Running {
-    lab.run(&["sh", "-c", "umask 077; seq 40 >key"]).success();
+fn serve_with_backups<E>(lab: &muster_testkit::Lab<E>, every: &str) -> Running {
+    guide::shell(&lab.sandbox, "umask 077; seq 40 >key").wait().success();
     serve(lab, &["--backup-to", "./backups", "--backup-key-file", "key", "--backup-every", every])
 }
 
@@ -320,7 +326,7 @@ fn a_backup_from_before_a_rotation_is_reported_and_its_hosts_get_new_keys() {
 
 #[test]
 fn after_a_theft_no_backup_is_written_with_a_key_that_people_have_had() {
-    let lab = Lab::new(0);
+    let lab = without_hosts();
     let installation = serde_json::json!({ "server": "ssh://n1", "public_key": "", "backup_holders": ["ann"] });
     let backups_have = |state: &str| {
         wait_for(state, PATIENCE, || {
@@ -348,7 +354,7 @@ fn after_a_theft_no_backup_is_written_with_a_key_that_people_have_had() {
     controller.kill();
     assert_eq!(backups(&lab), written);
 
-    lab.run(&["sh", "-c", "umask 077; seq 41 >new.key"]).success();
+    guide::shell(&lab.sandbox, "umask 077; seq 41 >new.key").wait().success();
     let controller = serve(&lab, &["--backup-to", "./backups", "--backup-key-file", "new.key"]);
     wait_for("a backup with the new key", PATIENCE, || {
         (lab.muster("state verify --key-file new.key").code == 0).then_some(())
@@ -359,7 +365,7 @@ fn after_a_theft_no_backup_is_written_with_a_key_that_people_have_had() {
 
 #[test]
 fn backups_that_vanish_are_a_warning_until_they_return() {
-    let lab = Lab::new(0);
+    let lab = without_hosts();
     let controller = serve_with_backups(&lab, "3s");
     let wait_state = |state: &str| {
         wait_for(state, PATIENCE, || {

@@ -196,18 +196,6 @@ fn whatever_templates_compute_from_a_secret_is_hidden() {
 }
 
 #[test]
-fn a_plan_hides_the_passwords_that_are_written_into_files() {
-    let lab = Lab::new(1);
-    lab.hosts.run("a1", "echo 'password = old-word' >/etc/app.conf");
-    lab.describe(
-        r#"hosts: [a1], files: { /etc/app.conf: "password = new-word\nPasswordAuthentication no\n", /etc/api-token: new-word }"#,
-    );
-    let plan = lab.muster("plan --diff").success();
-    assert_says(&plan, &["-password = <secret>\n+password = <secret>\n+PasswordAuthentication no\n"]);
-    assert_hides(&plan, &["old-word", "new-word"].map(str::to_owned));
-}
-
-#[test]
 fn a_rollback_does_not_announce_access_that_stays_ended() {
     let lab = Lab::new(1);
     let user = |name: &str| {
