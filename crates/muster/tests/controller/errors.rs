@@ -4,37 +4,13 @@ use muster_api::{EventBody, Frame, FrameKind, OrderingProcess, sentences};
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_client::operation::OperationError;
-use muster_testkit::require_nodes;
+use muster_testkit::scenarios;
 use serde_json::{Value, json};
 
-use crate::new_sandbox;
-
-#[test]
-fn failures_with_the_same_exit_code_have_different_causes() {
-    require_nodes();
-    let sandbox = new_sandbox();
-    let check = |words: &[&str], code: &str, cause: &str, exit: u8| {
-        let output = sandbox.muster(&[words, &["--json"]].concat());
-        let document: Value = serde_json::from_str(&output.stdout).unwrap();
-        let error = &document["error"];
-        assert_eq!(json!([error["code"], error["cause"], error["exit"]]), json!([code, cause, exit]), "{document}");
-    };
-    sandbox.write("cluster.yaml", "cluster: lab\ngroups:\n  db: { keep: true }\n");
-    check(&["status", "other"], "no_cluster", "no_cluster", 1);
-
-    sandbox.muster(&["plan", "-o", "first.plan"]).success();
-    sandbox.muster(&["up"]).success();
-    check(&["up", "first.plan"], "failed", "plan_changed", 1);
-    check(&["up", "--expect-plan", "0"], "failed", "plan_changed", 1);
-    check(&["node", "replace", "db-1", "--yes"], "usage", "protected_data", 64);
-    check(&["down"], "confirmation_required", "confirmation_required", 64);
-    check(&["scale", "lab"], "usage", "usage", 64);
-
-    sandbox.write(
-        "cluster.yaml",
-        "cluster: lab\ngroups: { db: { keep: true }, web: { cloud_init: { runcmd: [exit 1] } } }",
-    );
-    check(&["up"], "partly_done", "nodes_failed", 3);
+scenarios! {
+    "errors.scenarios.md":
+    failures_with_the_same_exit_code_have_different_causes,
+    a_relay_reports_its_failure_as_a_document_outside_its_stream,
 }
 
 #[test]
@@ -84,13 +60,4 @@ fn prompts_and_the_output_of_stored_removal_scripts_are_understood() {
     assert_eq!(prompt("Password (input is hidden): "), Some(sentences::Prompt::Hidden));
     assert_eq!(prompt("Remove it? [y/N] y"), None);
     assert_eq!(sentences::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
-}
-
-#[test]
-fn a_relay_reports_its_failure_as_a_document_outside_its_stream() {
-    let sandbox = new_sandbox();
-    let mut command = sandbox.command(&["copy-relay", "nowhere:web-1", "/"]);
-    let output = command.env(muster_app::env::ERROR_DOCUMENT, "1").output().unwrap();
-    assert_eq!(output.stdout, b"");
-    assert_eq!(serde_json::from_slice::<Value>(&output.stderr).unwrap()["error"]["code"], "no_cluster");
 }

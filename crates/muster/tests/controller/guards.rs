@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use muster_api::CommandRequest;
-use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes, scenarios, wait_for};
 use muster_transport::{ControllerAddress, ControllerClient, Proof, TransportError};
 use muster_types::Redacted;
 
@@ -30,6 +30,11 @@ fn as_nobody(words: &[&str], url: &str) -> String {
     command.args(["--reuid", "65534", "--regid", "65534", "--clear-groups", "curl", "-s", "-o", "/dev/null"]);
     let output = command.args(["-w", "%{http_code}"]).args(words).arg(url).output().unwrap();
     String::from_utf8(output.stdout).unwrap()
+}
+
+scenarios! {
+    "guards.scenarios.md":
+    a_token_is_closed_to_others_wherever_it_is_written,
 }
 
 #[test]
@@ -174,17 +179,4 @@ fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
     }
     assert!(!audit.contains("swordfish"), "{audit}");
     serving.end().success();
-}
-
-#[test]
-fn a_token_is_closed_to_others_wherever_it_is_written() {
-    use std::os::unix::fs::PermissionsExt as _;
-    let sandbox = new_sandbox();
-    let file = sandbox.write("x.pem", "");
-    fs_err::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let mut command = sandbox.command(&["operator", "add", "x", "--certificate"]);
-    let output = fs_err::File::create(&file).unwrap().into_parts().0;
-    assert!(command.stdout(output).status().unwrap().success());
-    assert!(fs_err::read_to_string(&file).unwrap().contains("PRIVATE KEY"));
-    assert_eq!(fs_err::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use muster_testkit::storage::{StorageServer, with_keys};
-use muster_testkit::{Certificate, Output, PATIENCE, Postgres, Running, Sandbox, guide, require_nodes, wait_for};
+use muster_testkit::{
+    Certificate, Output, PATIENCE, Postgres, Running, Sandbox, guide, require_nodes, scenarios, wait_for,
+};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -37,6 +39,11 @@ fn announced(running: &mut Running, kind: &str) -> Value {
 fn end(running: Running) {
     running.signal(Signal::SIGTERM);
     running.wait().success();
+}
+
+scenarios! {
+    "shared.scenarios.md":
+    backups_that_are_meant_for_another_machine_are_not_written_to_this_one,
 }
 
 #[test]
@@ -313,13 +320,6 @@ fn an_interrupted_move_keeps_controllers_out_until_it_is_cancelled() {
     run(&sandbox, "state move sqlite").success();
     Serving::start(&sandbox, &[]).end().success();
     assert_fails(&run(&sandbox, "state move sqlite"), "already");
-}
-
-#[test]
-fn backups_that_are_meant_for_another_machine_are_not_written_to_this_one() {
-    let script =
-        "umask 077; seq 40 > key; muster serve --listen 127.0.0.1:0 --backup-to nas:/backups --backup-key-file key";
-    assert_fails(&guide::shell(&new_sandbox(), script).wait(), "sftp://HOST/PATH");
 }
 
 /// Writes backups of one state, and restores the last one into another.

@@ -3,12 +3,17 @@
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::PATIENCE;
 use muster_testkit::ec2::{Ec2Server, Resource};
 use muster_testkit::guide::assert_lines;
 use muster_testkit::wait_for;
+use muster_testkit::{PATIENCE, scenarios};
 
 use crate::{User, new_sandbox};
+
+scenarios! {
+    "clusters.scenarios.md":
+    listing_local_images_needs_no_account,
+}
 
 #[test]
 fn the_security_group_admits_a_hub_only_while_there_is_one() {
@@ -174,11 +179,6 @@ fn a_built_image_has_the_agent_which_came_through_the_bucket() {
     user.muster("down --yes").success();
     user.muster("image prune --provider ec2 --yes").success();
     user.assert_nothing_left();
-}
-
-#[test]
-fn listing_local_images_needs_no_account() {
-    assert_lines(&new_sandbox().muster(&["image", "ls"]).success(), "There are no images.");
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use muster_testkit::ec2::Ec2Server;
 use muster_testkit::guide::assert_lines;
-use muster_testkit::{Sandbox, guide};
+use muster_testkit::{Sandbox, guide, scenarios};
 
-use crate::{User, new_sandbox};
+use crate::User;
 
 fn describe(sandbox: &Sandbox, resource: &str) {
     sandbox.write("infra.yaml", "infra_name: greeting\nuser_id: me\nnodes:\n  - { name: web, type: greeter }\n");
@@ -12,6 +12,11 @@ fn describe(sandbox: &Sandbox, resource: &str) {
     let definitions =
         format!("'node_def:greeter':\n  - resource: {{ {resource} }}\n    contextualisation: {context}\n");
     sandbox.write("nodes/node_definitions.yaml", &definitions);
+}
+
+scenarios! {
+    "occopus.scenarios.md":
+    files_for_other_clouds_can_be_read_and_up_names_the_missing_provider,
 }
 
 #[test]
@@ -46,26 +51,4 @@ fn occopus_build_creates_the_machine_of_the_resource_section() {
         &shell("mv keys.yaml auth_data.yaml; muster file import occopus infra.yaml; muster up"),
         "1 of 1 ready",
     );
-}
-
-#[test]
-fn files_for_other_clouds_can_be_read_and_up_names_the_missing_provider() {
-    let azure = "resource_group: g, location: l";
-    for (name, keys) in [
-        (
-            "azure_vm",
-            format!("{azure}, vm_size: s, publisher: p, offer: o, sku: s, version: v, username: u, ssh_key_data: k"),
-        ),
-        ("azure_aci", format!("{azure}, cpu_cores: 1, memory: 1, image: i, os_type: linux, network_type: public")),
-        ("cloudsigma", "libdrive_id: d, description: { cpu: 1, mem: 1, vnc_password: v }".to_owned()),
-        ("cloudbroker", "description: { deployment_id: d, instance_type_id: t }".to_owned()),
-    ] {
-        let sandbox = new_sandbox();
-        describe(&sandbox, &format!("type: {name}, endpoint: 'https://cloud.invalid', {keys}"));
-        let read = "muster validate infra.yaml; muster file render infra.yaml; muster file import occopus infra.yaml; muster validate";
-        assert_lines(&guide::shell(&sandbox, read).wait().success(), "is valid\nhello");
-        for file in ["infra.yaml", "cluster.yaml"] {
-            assert_lines(&sandbox.muster(&["up", file]).exits(65), &format!("`{name}`"));
-        }
-    }
 }

@@ -1,10 +1,15 @@
 //! The network of a local cluster: nodes reach each other through the switch, and protocols that need a shared network
 //! segment work.
 
-use muster_testkit::{PATIENCE, Running, Sandbox, program, require_nodes};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, scenarios};
 
 /// Determines the node's own address.
 const OWN: &str = "own = socket.inet_aton(socket.gethostbyname(socket.gethostname()))";
+
+scenarios! {
+    "network.scenarios.md":
+    the_process_behind_a_cluster_keeps_no_secret_of_its_caller,
+}
 
 #[test]
 fn a_node_knows_the_hardware_address_of_the_switch_alone() {
@@ -46,20 +51,4 @@ fn multicasts_arrive(sandbox: &Sandbox) {
     sandbox.muster(&["exec", "web-1", "--", "python3", "-c", &say]).success();
     hearing.wait_line(PATIENCE, |line| line == "hello\n").unwrap();
     hearing.wait().success();
-}
-
-#[test]
-fn the_process_behind_a_cluster_keeps_no_secret_of_its_caller() {
-    require_nodes();
-    let sandbox = Sandbox::new(program!());
-    sandbox.write("cluster.yaml", "cluster: quiet\ngroups:\n  web: { count: 1 }\n");
-    let mut command = sandbox.command(&["up"]);
-    command.env("APP_TOKEN", "not-for-the-shepherd");
-    Running::start(command).wait().success();
-    let identity = fs_err::read(sandbox.state().join("clusters/quiet/local/shepherd.json")).unwrap();
-    let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
-    let environment = fs_err::read_to_string(format!("/proc/{}/environ", identity["pid"])).unwrap();
-    let names: Vec<&str> = environment.split_terminator('\0').filter_map(|line| line.split('=').next()).collect();
-    assert_eq!(names, ["PATH"]);
-    sandbox.muster(&["down", "--yes"]).success();
 }

@@ -1,6 +1,7 @@
 //! What is planned and refused before any machine is touched.
 
 use muster_testkit::pxe::{Client, Link, Machine, MessageType};
+use muster_testkit::scenarios;
 
 use super::*;
 
@@ -8,6 +9,12 @@ fn with_hosts(options: &str, settings: &str, group: &str) -> Owner {
     let owner = Owner::new(Sandbox::new(muster_testkit::program!()), options);
     owner.sandbox.write("cluster.yaml", &format!("{HEAD}, {settings} }}\ngroups: {{ db: {{ {group} }} }}"));
     owner
+}
+
+scenarios! {
+    "plans.scenarios.md":
+    a_kernel_without_an_installer_is_refused,
+    what_would_depend_on_the_order_of_labels_or_lead_nowhere_is_refused,
 }
 
 #[test]
@@ -117,32 +124,6 @@ fn the_plan_shows_the_rows_of_a_table_under_the_names_on_the_labels() {
     assert_says(&owner.muster("plan").success(), "cn01: MAC 52:54:00:93:00:01, address 10.93.2.1, disk smallest");
     owner.sandbox.write("rack.csv", "MAC\n5254.0093.0001\n");
     assert_says(&owner.muster("plan").exits(65), "no column of names");
-}
-
-#[test]
-fn a_kernel_without_an_installer_is_refused() {
-    let group = "metal: { diskless: true, kernel: linux }, hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1 }]";
-    assert_says(&with_hosts("--no-redfish", "proxy: true", group).muster("plan").exits(1), "but no installer");
-}
-
-#[test]
-fn what_would_depend_on_the_order_of_labels_or_lead_nowhere_is_refused() {
-    let hosts = "hosts: [{ mac: '52:54:00:93:00:01', node: st01 }]";
-    let owner = with_hosts("--no-redfish", "", "");
-    let router = "metal: { router: true, cards: { a: { card: eno2, address: dhcp } } }";
-    for (command, group, rest, expected) in [
-        ("validate", "", "}\nvolumes: { d: { size: 1G, mount: /d, disks: [/dev/disk/by-id/a] }", "`node: st01`"),
-        ("validate", "files: { /id: '{{ node.index }}' }", "", "index"),
-        ("plan", router, "", "no machine has the address of `gateway`"),
-        ("state adopt --file cluster.yaml --yes", "", "web: { provider: local }", "another provider"),
-    ] {
-        let file = format!(
-            "{HEAD}, subnet: 10.93.0.0/16, gateway: 10.93.0.5 }}\ngroups: {{ db: {{ {hosts}, {group} }}, {rest} }}"
-        );
-        owner.sandbox.write("cluster.yaml", &file);
-        let refused = owner.muster(command);
-        assert!(refused.code != 0 && refused.stderr.contains(expected), "{refused}");
-    }
 
     let example = include_str!("../../../../examples/metal/cluster.yaml");
     owner.sandbox.write(

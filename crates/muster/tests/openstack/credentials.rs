@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_http_api::Trust;
 use muster_provider::Tags;
-use muster_testkit::{Sandbox, program};
+use muster_testkit::scenarios;
 use serde_json::{Value, json};
 
 use crate::server::{Fault, project};
@@ -34,6 +34,11 @@ async fn login(cloud: &Simulated, settings: &str) -> (String, Value) {
     cloud.provider(settings).list(&Tags::new()).await.unwrap();
     let (url, body) = cloud.server.logins.lock().pop().unwrap();
     (url, body["auth"].clone())
+}
+
+scenarios! {
+    "credentials.scenarios.md":
+    a_remote_operator_sends_the_password_of_the_controller_only_to_the_endpoint_of_its_entry,
 }
 
 #[tokio::test(start_paused = true)]
@@ -155,26 +160,4 @@ async fn the_variables_choose_a_region_with_its_values_and_name_the_ca() {
         assert_eq!(cloud.server.logins.lock().pop().unwrap().0, format!("https://{host}.invalid/v3/auth/tokens"));
         assert!(matches!(&cloud.client.lock().trust, Trust::Files(files) if files[0].ends_with("ca.pem")));
     }
-}
-
-#[test]
-fn a_remote_operator_sends_the_password_of_the_controller_only_to_the_endpoint_of_its_entry() {
-    let (sandbox, file) = (Sandbox::new(program!()), tempfile::NamedTempFile::new().unwrap());
-    let uploads = fs_err::canonicalize(sandbox.work()).unwrap().display().to_string();
-    let sandbox = sandbox.with_variable("OCCOPUS_AUTH_DATA_PATH", file.path().display().to_string());
-    let sandbox = sandbox.with_variable("MUSTER_FROM_ELSEWHERE", uploads);
-    let resource = "type: nova, endpoint: 'https://127.0.0.1:1', project_id: p, image_id: i, flavor_name: f";
-    sandbox.write("nodes/node_definitions.yaml", &format!("'node_def:web': [{{ resource: {{ {resource} }} }}]"));
-    sandbox.write("infra.yaml", "infra_name: hello\nuser_id: member\nnodes: [{ name: web, type: web }]");
-    // No entry has a password, so no request is sent.
-    for (entry, is_refused) in [("", true), ("endpoint: 'https://127.0.0.1:1',", false)] {
-        fs_err::write(&file, format!("resource: [{{ type: nova, {entry} auth_data: {{}} }}]")).unwrap();
-        let output = sandbox.muster(&["plan", "infra.yaml"]);
-        assert_eq!(output.stderr.contains("does not name the endpoint"), is_refused, "{output}");
-    }
-
-    sandbox.write("clouds.yaml", "clouds: { sent: { auth: { auth_url: 'https://127.0.0.1:1' } } }");
-    sandbox.write("cluster.yaml", "cluster: demo\nprovider: openstack\nopenstack: { cloud: sent }\ngroups: { web: }");
-    let output = sandbox.muster(&["plan"]);
-    assert!(output.stderr.contains("there is no clouds.yaml"), "{output}");
 }

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use axum::http::StatusCode;
 use axum::{Json, Router, routing};
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, assert_says, wait_for};
+use muster_testkit::{PATIENCE, assert_says, scenarios, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -22,6 +22,11 @@ fn until_health(lab: &Lab, resource: &str, state: &str) -> Value {
         let found = lab.muster(&format!("explain {resource} --json")).success().json()["conditions"][0].clone();
         (found["state"] == state).then_some(found)
     })
+}
+
+scenarios! {
+    "health.scenarios.md":
+    an_invalid_webhook_is_refused,
 }
 
 #[test]
@@ -109,5 +114,4 @@ fn the_controller_reports_a_failed_check_until_it_is_delivered_and_then_the_reco
     });
     assert_eq!((told.lines().count(), told.contains(r#""previous":"failed""#)), (4, true), "{told}");
     controller.kill();
-    assert_says(&lab.muster("serve --notify-webhook nowhere").exits(64), "the URL is invalid");
 }

@@ -33,6 +33,7 @@ fn web(command: &str, version: u8) -> String {
 scenarios! {
     "operation.scenarios.md":
     mistakes_in_definitions_are_reported_with_their_place,
+    a_pair_of_nodes_needs_a_choice_between_safety_and_availability,
 }
 
 #[test]
@@ -94,8 +95,6 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
 fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
     let mut lab = Lab::new();
     let sections = "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }";
-    lab.describe("count: 2", sections);
-    assert_says(&lab.muster("up").exits(64), "prefer: safety");
     lab.describe("count: 3", sections);
     lab.muster("up").success();
     let first = lab.storage.current();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_cloud_sim::dice::Dice;
-use muster_testkit::assert_says;
+use muster_testkit::{assert_says, scenarios};
 use serde_json::Value;
 
 use crate::Lab;
@@ -28,6 +28,12 @@ fn service_starts(lab: &Lab) -> BTreeMap<String, Value> {
 
 fn end_of_cluster(lab: &Lab) -> Option<String> {
     lab.muster("ls --json").json()["clusters"][0]["ends_at"].as_str().map(str::to_owned)
+}
+
+scenarios! {
+    "plans.scenarios.md":
+    the_hash_covers_definitions_and_a_removal_needs_confirmation,
+    drift_lists_what_the_plan_would_change,
 }
 
 #[test]
@@ -70,27 +76,6 @@ fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
 }
 
 #[test]
-fn the_hash_covers_definitions_and_a_removal_needs_confirmation() {
-    let lab = Lab::new();
-    describe_services(&lab, &[("db", 1)].into(), "");
-    lab.muster("up").success();
-    let before = service_starts(&lab);
-    describe_services(&lab, &[("db", 2)].into(), "");
-    let plan = lab.muster("plan --json --detailed-exitcode").exits(2).json();
-    assert_eq!(plan["services"]["changes"][0], "update service db");
-    assert_eq!(
-        (&plan["changes"][0]["risk"]["interrupts_work"], &plan["consent"]["question"]),
-        (&true.into(), &Value::Null)
-    );
-    describe_services(&lab, &[("db", 3)].into(), "");
-    let approved = format!("up --yes --expect-plan {}", plan["hash"].as_str().unwrap());
-    assert_says(&lab.muster(&approved).exits(1), "the plan has changed");
-    describe_services(&lab, &BTreeMap::new(), "");
-    assert_says(&lab.muster("up").exits(64), "The plan above interrupts work");
-    assert_eq!(service_starts(&lab), before);
-}
-
-#[test]
 fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     let lab = Lab::new();
     let describe = |text: &str, rest: &str| {
@@ -127,29 +112,4 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     lab.muster("up --yes").success();
     assert!(end_of_cluster(&lab) < extended);
     lab.muster("plan --saved --detailed-exitcode").success();
-}
-
-#[test]
-fn drift_lists_what_the_plan_would_change() {
-    const SERVICE: &str = "services: { db: { command: sleep 9999 } }";
-    let lab = Lab::new();
-    let drift = |code| lab.muster("drift --json --detailed-exitcode").exits(code).json();
-    lab.describe("count: 3", SERVICE);
-    lab.muster("up").success();
-    drift(0);
-
-    lab.describe("count: 3", "services: { web: { command: sleep 9999 } }\nexpires: 8h");
-    assert_eq!(drift(2)["changes"], lab.muster("plan --json").json()["changes"]);
-    assert_says(&lab.muster("drift").success(), "add service web");
-
-    lab.describe("count: 1", SERVICE);
-    assert_eq!(drift(2)["findings"][0]["node"], "n-2");
-
-    // No node could run the service, so there is no plan.
-    lab.describe("count: 3", "services: { db: { command: sleep 9999, nodes: n-7 } }");
-    assert_says(&lab.muster("drift --detailed-exitcode").exits(2), "only the nodes were compared");
-
-    lab.describe("count: 3", SERVICE);
-    lab.muster("stop").success();
-    drift(0);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{Sandbox, assert_says, program, require_nodes};
+use muster_testkit::{Sandbox, assert_says, program, require_nodes, scenarios};
 
 use crate::Lab;
 
@@ -32,6 +32,11 @@ services:
     capabilities: disk
     apart: daemon
   hungry: { command: sleep 1000, free_memory: 1M, check: { command: "! test -e /tmp/sick$MUSTER_FENCE", interval: 100ms } }"#;
+
+scenarios! {
+    "types.scenarios.md":
+    a_container_is_started_with_its_settings_and_removed_at_its_end,
+}
 
 #[test]
 fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
@@ -112,29 +117,6 @@ fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() 
     node.set_link("up");
     lab.shell("n-3", "grep -x n-1 /shared/starts && grep -x n-2 /shared/starts").success();
     lab.until("n-1", "containers=$(docker ps -q) && test -z \"$containers\"");
-}
-
-/// Stands for Docker, whose image takes too long to build for each test run. A file is its container.
-const ENGINE: &str = "#!/bin/sh
-case $1 in
-  run) echo $* $MUSTER_FENCE >/tmp/container; exec sleep 1000;;
-  rm) rm -f /tmp/container;;
-  ps) ls /tmp/container 2>/dev/null; true;;
-esac";
-
-#[test]
-fn a_container_is_started_with_its_settings_and_removed_at_its_end() {
-    let lab = Lab::new();
-    let service = "{ container: 'redis:7', command: [serve], user: '7', volumes: '/srv:/data', limits: { memory: 1M }, env: { PATH: '/opt:/bin' } }";
-    let file = format!("files: {{ /opt/docker: {{ content: {ENGINE:?}, mode: '755' }} }}");
-    lab.describe(&file, &format!("services: {{ db: {service} }}"));
-    lab.muster("up").success();
-    let started = lab.shell("n-1", "cat /tmp/container").success();
-    assert_says(&started, "--volume=/srv:/data ");
-    assert_says(&started, "--env=MUSTER_FENCE ");
-    assert_says(&started, &format!("--user=7 --memory=1048576 -- redis:7 serve {}", lab.service("db")["fence"]));
-    lab.muster("service stop db").success();
-    lab.shell("n-1", "! test -e /tmp/container").success();
 }
 
 #[test]

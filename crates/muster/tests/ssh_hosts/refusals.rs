@@ -1,8 +1,14 @@
 //! Hosts that cannot be had: all are named at once, and none is changed.
 
-use muster_testkit::{Sandbox, SshHosts};
+use muster_testkit::{Sandbox, SshHosts, scenarios};
 
 use crate::lab::{Lab, TRACES, assert_says};
+
+scenarios! {
+    "refusals.scenarios.md":
+    a_sandbox_copy_needs_a_name_of_its_own,
+    mistakes_in_the_variables_of_slurm_have_a_remedy,
+}
 
 #[test]
 fn hosts_of_another_cluster_are_left_to_it() {

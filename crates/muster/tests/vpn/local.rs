@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use muster_testkit::{Qemu, Sandbox, assert_says, program, require_nodes, wait_for};
+use muster_testkit::{Qemu, Sandbox, assert_says, program, require_nodes, scenarios, wait_for};
 use serde_json::{Value, json};
 
 use crate::{PATIENCE, condition, muster, tunnel};
@@ -12,6 +12,11 @@ groups:
   gate: {}
   web: { count: 2..3, needs: [gate], files: { /srv/address: '{{ node.address }}' } }
 ";
+
+scenarios! {
+    "local.scenarios.md":
+    mistakes_in_the_section_are_named,
+}
 
 #[test]
 fn running_nodes_move_into_a_vpn_and_out_of_it() {
@@ -53,23 +58,6 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
     assert_eq!(apply(""), own);
     assert_eq!(condition(&sandbox), Value::Null);
     sh("*", "! ip link show muster0 && test ! -e /var/lib/muster/vpn");
-}
-
-#[test]
-fn mistakes_in_the_section_are_named() {
-    let sandbox = Sandbox::new(program!());
-    for (rest, expected) in [
-        ("vpn: { hub: gat }", "there is no group `gat`"),
-        ("vpn: { hub: web }", "must have one or two nodes"),
-        ("vpn: { hub: gate, range: 100.64.0.0/10 }", "from /19 to /28"),
-        ("vpn: { hub: gate, endpoint: 'https://gate' }", "is not a name or an address"),
-        ("vpn: { hub: gate, endpoint: [a.test, b.test] }", "one `endpoint` for each node"),
-        ("vpn: { mtu: 1280 }", "`hub`"),
-        ("  field: { provider: invited }", "reached through a hub"),
-    ] {
-        sandbox.write("cluster.yaml", &format!("{GROUPS}{rest}\n"));
-        assert_says(&muster(&sandbox, "validate").exits(65).unwrapped(), expected);
-    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Approvals that cover content, saved plans in other checkouts, and waiting for the lock.
 
-use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes, scenarios, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::{Serving, new_sandbox, utf8};
@@ -27,45 +27,14 @@ fn check_out(sandbox: &Sandbox, first: &str) {
     sandbox.write("recipes/app/app", "app");
 }
 
-fn hash(sandbox: &Sandbox) -> String {
-    sandbox.muster(&["plan", "--json"]).success().json()["hash"].as_str().unwrap().to_owned()
-}
-
 fn first_on(node: &str, sandbox: &Sandbox) -> String {
     sandbox.muster(&["exec", node, "--", "cat", "/etc/first"]).success().stdout
 }
 
-#[test]
-fn an_approval_covers_each_kind_of_content() {
-    require_nodes();
-    let sandbox = new_sandbox();
-    check_out(&sandbox, "old");
-    sandbox.muster(&["up", "--expect-plan", &hash(&sandbox)]).success();
-
-    // Each file differs from the applied one both times, so the plans have the same entries.
-    let paths = ["first", "second", "token", "recipes/app/app"];
-    let review = || paths.map(|path| sandbox.write(path, &format!("reviewed {path}")));
-    review();
-    let reviewed = hash(&sandbox);
-    sandbox.muster(&["plan", "-o", "change.plan"]).success();
-    assert!(!fs_err::read_to_string(sandbox.work().join("change.plan")).unwrap().contains("reviewed token"));
-
-    for path in paths {
-        sandbox.write(path, "nobody has seen this");
-        sandbox.muster(&["up", "--yes", "--expect-plan", &reviewed]).exits(1);
-        let refused = sandbox.muster(&["up", "--yes", "change.plan"]).exits(1);
-        let cause = if path == "token" { "a secret has another value" } else { "was edited" };
-        assert!(refused.stderr.contains(cause), "{refused}");
-        review();
-    }
-    sandbox.write("first", "reviewed second");
-    sandbox.write("second", "reviewed first");
-    assert_ne!(hash(&sandbox), reviewed, "the files have changed places");
-    assert_eq!(first_on("web-1", &sandbox), "old");
-
-    review();
-    sandbox.muster(&["up", "--yes", "--expect-plan", &reviewed]).success();
-    assert_eq!(first_on("web-1", &sandbox), "reviewed first");
+scenarios! {
+    "approvals.scenarios.md":
+    an_approval_covers_each_kind_of_content,
+    a_saved_plan_of_release_0_3_is_read_and_outdated,
 }
 
 #[test]
@@ -109,16 +78,6 @@ fn a_saved_plan_goes_from_one_machine_to_another_through_a_controller() {
     applier.muster(&["up", "--yes", "in/change.plan"]).success();
     assert_eq!(first_on("web-1", &applier), "two");
     serving.end();
-}
-
-#[test]
-fn a_saved_plan_of_release_0_3_is_read_and_outdated() {
-    require_nodes();
-    let sandbox = new_sandbox();
-    let file = sandbox.write("cluster.yaml", "cluster: lab\ngroups: { web: { files: { /etc/first: one } } }\n");
-    sandbox.write("old.plan", &include_str!("release-0.3.plan").replace("FILE", utf8(&file)));
-    let up = sandbox.muster(&["up", "old.plan"]).exits(1);
-    assert!(up.stderr.contains("it was made by another release"), "{up}");
 }
 
 fn waiting(sandbox: &Sandbox, words: &[&str]) -> Running {

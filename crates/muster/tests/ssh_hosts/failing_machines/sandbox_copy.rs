@@ -80,9 +80,6 @@ fn a_real_cluster_never_becomes_a_copy() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1]");
     lab.muster("up --yes --name real").success();
-    for option in ["", " --name lab"] {
-        assert_says(&lab.muster(&format!("up --yes --provider local{option}")).exits(65), &["--name lab-copy"]);
-    }
     assert_says(&lab.muster("up --yes --provider local --name real").exits(64), &["is not a sandbox copy"]);
     lab.muster("-c real plan --detailed-exitcode").success();
     lab.muster("down real --yes").success();

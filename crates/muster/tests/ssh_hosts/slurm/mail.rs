@@ -123,9 +123,6 @@ fn research_jobs_send_mail_with_their_efficiency() {
     let wait = "until test -e go; do sleep 0.5; done";
     let finish = |job: &str| campus.user("student", &format!("touch {job}/go"));
     campus.up("");
-    campus.describe("mail: { relay: smtp.example.org, from: lab@example.org, user: lab }", "");
-    assert_says(&campus.muster("plan").exits(65), &["add `mail_password` to `secrets`"]);
-    campus.describe("", "");
 
     let job = campus.start_job("--mail-type=ALL -t 60 -J sum", &format!("timeout 7 sha256sum /dev/zero; {wait}"));
     campus.until(HEAD, warnings, "1");

@@ -10,8 +10,6 @@ const REASONS: &str = "sinfo -hR -o %E";
 #[ignore = "soak slurm"]
 fn research_jobs_are_safe_from_full_disks_log_outs_and_power_cuts() {
     let campus = Campus::new();
-    campus.describe("shared_home: true", "");
-    assert_says(&campus.muster("plan").exits(65), &["replace it by `homes: shared`"]);
     assert_says(&campus.up(""), &["with SFTP, jobs that use a shared folder fail"]);
 
     survives_a_log_out(&campus);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_testkit::{
-    Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, guide, wait_for,
+    Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, guide, scenarios, wait_for,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -78,6 +78,11 @@ fn backups<E>(lab: &muster_testkit::Lab<E>) -> Vec<PathBuf> {
 fn serve_with_backups<E>(lab: &muster_testkit::Lab<E>, every: &str) -> Running {
     guide::shell(&lab.sandbox, "umask 077; seq 40 >key").wait().success();
     serve(lab, &["--backup-to", "./backups", "--backup-key-file", "key", "--backup-every", every])
+}
+
+scenarios! {
+    "notify.scenarios.md":
+    mistakes_in_the_section_are_named,
 }
 
 #[test]
@@ -266,25 +271,6 @@ fn a_password_is_sent_only_with_verified_tls() {
     assert_says(&output.exits(1), &["only some recipients", "(550)"]);
     let [mail] = &server.mails()[..] else { panic!("{:?}", server.mails()) };
     assert!(mail.is_encrypted && mail.to == ["ada@example.org"], "{mail:?}");
-}
-
-#[test]
-fn mistakes_in_the_section_are_named() {
-    let sandbox = Sandbox::new(crate::program());
-    for (notify, message) in [
-        ("mail: { server: 'smtp://mail' }", "has no `to`"),
-        ("mail: { to: ada, server: 'smtp://mail' }", "must be a mail address"),
-        ("mail: { to: ada@lab, server: mail }", "`server` must be"),
-        ("mail: { to: ada@lab, server: 'smtp://mail', user: ada }", "has no `password`"),
-        ("mail: { to: ada@lab, server: 'smtp://mail', user: ada, password: word }", "needs the name of a secret"),
-        ("webhooks: [chat]", "needs the name of a secret"),
-        ("webhooks: ['https://ada:word@chat/']", "without a user name"),
-        ("heartbeat: { url: 'https://checks/', every: 10ms }", "at least 1s"),
-    ] {
-        sandbox.write("cluster.yaml", &format!("cluster: lab\ngroups: {{ web: {{}} }}\nnotify: {{ {notify} }}\n"));
-        let output = sandbox.muster(&["validate"]).exits(65);
-        assert_says(&output, &[message]);
-    }
 }
 
 #[test]
