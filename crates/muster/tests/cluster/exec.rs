@@ -18,6 +18,7 @@ fn commands_get_what_they_are_given_and_nodes_are_accounted_for() {
     a_loop_keeps_the_lines_that_a_command_does_not_read(&sandbox);
     arguments_are_as_long_and_odd_as_linux_takes(&sandbox);
     output_is_kept_without_holes(&sandbox);
+    events_have_the_output_and_the_exit_code(&sandbox);
     a_reader_that_has_enough_is_no_nodes_fault(&sandbox);
     a_process_that_stays_may_go_on_printing(&sandbox);
     tags_hold_any_text_and_rows_stay_rows(&sandbox);
@@ -102,6 +103,12 @@ fn output_is_kept_without_holes(sandbox: &Sandbox) {
     assert_eq!(output.stdout.matches("  a\\rb\\x1b[2J\n").count(), 2, "{}", output.stdout);
     let output = sandbox.muster(&["exec", "web-1", "--", "printf", "a\\rb\\033[2J\\r\\n"]).success();
     assert_eq!(output.stdout, "a\rb\x1b[2J\r\n");
+}
+
+fn events_have_the_output_and_the_exit_code(sandbox: &Sandbox) {
+    let events =
+        sandbox.muster(&["exec", "--jsonl", "web-1", "--", "sh", "-c", "echo hi; exit 4"]).exits(4).json_lines();
+    assert_eq!((&events[0]["text"], &events[1]["code"]), (&"hi".into(), &4.into()));
 }
 
 fn a_reader_that_has_enough_is_no_nodes_fault(sandbox: &Sandbox) {
