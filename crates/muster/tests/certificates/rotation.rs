@@ -7,6 +7,7 @@ use crate::Lab;
 scenarios! {
     "rotation.scenarios.md":
     a_replacement_also_ends_the_key_of_an_open_rotation,
+    cas_that_have_ended_are_renewed,
 }
 
 #[test]
@@ -39,11 +40,4 @@ fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
         says web-2 muster --context far status
         muster down --yes"#,
     );
-}
-
-#[test]
-fn cas_that_have_ended_are_renewed() {
-    require_nodes();
-    let script = muster_testkit::guide::scripts(&["certificates/renewal"]);
-    Lab::new().run(&format!("export PYTHONPATH={}/../../python\n{script}", env!("CARGO_MANIFEST_DIR")));
 }
