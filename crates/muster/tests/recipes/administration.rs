@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, assert_says, guide, program, require_nodes, wait_for};
+use muster_testkit::{
+    Output, PATIENCE, Qemu, Sandbox, assert_says, guide, program, require_nodes, scenarios, wait_for,
+};
 
 const LIMIT: Duration = Duration::from_mins(45);
 
@@ -32,6 +34,12 @@ fn found(sandbox: &Sandbox, options: &str) -> Vec<String> {
         .iter()
         .map(|it| format!("{} {}", text(it, "node"), text(it, "message")))
         .collect()
+}
+
+scenarios! {
+    "administration.scenarios.md":
+    nodes_are_updated_one_after_the_other_until_one_fails,
+    an_update_without_a_reboot_reports_old_code_and_stays_at_the_node_that_it_has_broken,
 }
 
 #[test]
@@ -89,75 +97,6 @@ fn journals_are_merged_and_those_of_stopped_and_removed_nodes_are_found() {
     assert_eq!(found(&sandbox, "web-3 --grep third"), [logged[2]]);
     shell(&sandbox, "muster node stop store-1").success();
     assert_says(&shell(&sandbox, "muster logs @web --journal").exits(3), "the central copies are not searched");
-}
-
-/// Makes version `$1` of a package available. It asks for a reboot, and version 3 cannot be installed.
-const PUBLISH: &str = r"mkdir -p /srv/repository /tmp/demo/DEBIAN; cd /srv/repository
-printf 'Package: demo\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: none\n' $1 >/tmp/demo/DEBIAN/control
-printf '#!/bin/sh\n[ %s != 3 ] && touch /run/reboot-required\n' $1 >/tmp/demo/DEBIAN/postinst; chmod 755 /tmp/demo/DEBIAN/postinst
-dpkg-deb --build /tmp/demo demo.deb
-{ cat /tmp/demo/DEBIAN/control; printf 'Filename: ./demo.deb\nSize: %s\nSHA256: %s\n' $(stat -c %s demo.deb) $(sha256sum <demo.deb | cut -c -64); } >Packages
-rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*; echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list";
-const DRAINED: &str = "name: app
-hooks: { drain: { command: echo drain >>/srv/hooks }, resume: { command: echo resume >>/srv/hooks } }";
-
-#[test]
-fn nodes_are_updated_one_after_the_other_until_one_fails() {
-    let sandbox = running("cluster: demo\ngroups: { n: { image: debian-12, count: 2 } }");
-    sandbox.write("recipes/app/recipe.yaml", DRAINED);
-    shell(&sandbox, "sed -i 's/count: 2/count: 2, recipe: app/' cluster.yaml; muster up --yes").success();
-    let publish = |version: u8| on(&sandbox, "*", &format!("set -- {version}\n{PUBLISH}"));
-    let state = |node| on(&sandbox, node, "dpkg-query -Wf '${Version} ' demo; cat /srv/hooks | uniq | xargs");
-    publish(1);
-    on(&sandbox, "n-1", "dpkg -i /srv/repository/demo.deb");
-    assert_says(&shell(&sandbox, "muster status").success(), "it needs a reboot");
-    on(&sandbox, "n-2", "dpkg -i /srv/repository/demo.deb; rm /run/reboot-required");
-    publish(2);
-    assert_says(&shell(&sandbox, "muster node update '*' --dry-run").success(), "n-2: update demo\n");
-    assert!(shell(&sandbox, "muster node update '*'").code != 0);
-    assert_says(&shell(&sandbox, "muster node update '*' --yes").success(), "2 of 2 updated");
-    assert_eq!([state("n-1"), state("n-2")], ["2 drain resume\n"; 2]);
-    assert!(!shell(&sandbox, "muster status").success().stdout.contains("reboot"));
-    assert_says(&shell(&sandbox, "muster node update '*'").success(), "up to date");
-
-    publish(3);
-    on(&sandbox, "n-1", "apt-mark hold demo");
-    assert_says(&shell(&sandbox, "muster node update n-1").success(), "on hold or in conflict: demo");
-    on(&sandbox, "n-1", "apt-mark unhold demo");
-    assert_says(&shell(&sandbox, "muster node update '*' --yes"), "0 of 2 updated");
-    assert_says(&shell(&sandbox, "muster status --json").exits(3), "its update hook");
-    assert_eq!([state("n-1"), state("n-2")], ["3 drain resume drain\n", "2 drain resume\n"]);
-    publish(4);
-    shell(&sandbox, "muster node update '*' --yes; muster status").success();
-    assert_eq!([state("n-1"), state("n-2")], ["4 drain resume drain resume\n"; 2]);
-    on(&sandbox, "n-2", "rm -r /srv/repository");
-    assert_says(&shell(&sandbox, "muster node update '*' --yes").exits(1), "nothing was updated");
-}
-
-#[test]
-fn an_update_without_a_reboot_reports_old_code_and_stays_at_the_node_that_it_has_broken() {
-    let health = "health: { command: 'test ! -e /root/fragile || dpkg -s demo | grep -x Version:.1', timeout: 3s }";
-    let sandbox = running(&format!("cluster: demo\ngroups: {{ n: {{ image: debian-12, count: 2, {health} }} }}"));
-    let package = PUBLISH.replace("touch /run/reboot-required", "install /bin/sleep /usr/bin/demo");
-    on(
-        &sandbox,
-        "*",
-        &format!("set -- 1\n{package}\ndpkg -i demo.deb; systemd-run --service-type=exec -u server demo 1d"),
-    );
-    on(&sandbox, "*", &format!("set -- 2\n{package}"));
-    on(&sandbox, "n-2", "touch /root/fragile");
-
-    assert_ne!(shell(&sandbox, "muster node update n-2 --yes").code, 0);
-    assert_says(&shell(&sandbox, "muster node update '*' --batch 2 --yes"), "0 of 2 updated");
-    on(&sandbox, "n-1", "dpkg -s demo | grep -x Version:.1");
-
-    let daily_run = "systemd-run apt-get update -o 'APT::Update::Pre-Invoke::=touch /run/locked; sleep 5'";
-    on(&sandbox, "n-2", &format!("rm /root/fragile; {daily_run}; until test -e /run/locked; do sleep 0.1; done"));
-    assert_says(&shell(&sandbox, "muster node update '*' --yes").success(), "old code still runs in server.service");
-    shell(&sandbox, "muster status; muster plan --detailed-exitcode").success();
-    on(&sandbox, "n-1", "systemctl restart server");
-    let pending = shell(&sandbox, "muster node update '*' --dry-run").success();
-    assert_eq!(pending.stdout, "n-2: old code runs in server.service until you restart them\n");
 }
 
 #[test]

@@ -2,27 +2,16 @@
 
 use std::time::Duration;
 
-use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, scenarios, wait_for};
 
-const RECIPE: &str = r#"
-name: ledger
-data:
-  rows:
-    paths: /srv/ledger
-    save: cp /srv/ledger/rows "$MUSTER_BACKUP_FOLDER"
-    load: cp "$MUSTER_BACKUP_FOLDER/rows" /srv/ledger
-    verify: grep -x stored "$MUSTER_BACKUP_FOLDER/rows"
-cloud_init: { runcmd: ["mkdir -p /srv/ledger; touch /srv/ledger/rows"] }
-test:
-  cluster: { groups: { book: { recipe: ledger, image: debian-12 } } }
-  write: { on: book-1, command: echo stored > /srv/ledger/rows }
-  verify: { on: book-1, command: grep -x stored /srv/ledger/rows, timeout: 3s }
-  backup:
-    verify: { on: book-1, command: "! grep -x later /srv/ledger/rows", timeout: 3s }
-    change: { on: book-1, command: echo later >> /srv/ledger/rows }
-"#;
+const RECIPE: &str = include_str!("ledger.yaml");
 const LOAD: &str = r#"cp "$MUSTER_BACKUP_FOLDER/rows" /srv/ledger"#;
 const TEST: [&str; 5] = ["recipe", "test", "ledger", "--only=backup", "--json"];
+
+scenarios! {
+    "backup_scenario.scenarios.md":
+    a_test_that_any_restore_would_pass_is_refused,
+}
 
 #[test]
 #[ignore = "soak recipes"]
@@ -79,17 +68,6 @@ fn a_machine_with_backups_is_deleted_only_on_request() {
     wait_for("the later expiry", PATIENCE, || count().filter(|count| *count < 2));
     sandbox.muster(&["exec", "store-1", "--", "test", "-e", "/srv/backups/lab/wiki/config"]).success();
     sandbox.muster(&["down", "--yes", "--delete-backups"]).success();
-}
-
-#[test]
-fn a_test_that_any_restore_would_pass_is_refused() {
-    let sandbox = Sandbox::new(program!());
-    let refused = sandbox.muster(&["recipe", "test", "memcached", "--only=backup"]).exits(64);
-    assert!(refused.stderr.contains("no lasting data"), "{refused}");
-
-    sandbox.write("recipes/ledger/recipe.yaml", &RECIPE.replace("  write:", "  load:"));
-    let refused = sandbox.muster(&TEST[..4]).exits(64);
-    assert!(refused.stderr.contains("stores or reads no data"), "{refused}");
 }
 
 /// A cluster file cannot name the file of a built-in recipe.

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use muster_testkit::{Sandbox, assert_says, program, scenarios};
+use muster_testkit::{Sandbox, assert_says, scenarios};
 use serde_json::json;
 
 use crate::administration::{running, shell};
@@ -52,6 +52,7 @@ pub(crate) fn with_ansible(sandbox: &Sandbox, environment: &str, libraries: &[&s
 scenarios! {
     "playbooks.scenarios.md":
     a_kept_profile_cannot_be_forgotten_and_variables_for_playbooks_get_no_warning,
+    the_files_of_flock_become_a_valid_cluster_file,
 }
 
 #[test]
@@ -115,46 +116,4 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
         let results = run(&format!("{strategy} muster play core-1 ping.yml --json")).exits(4).json();
         assert!(results["nodes"][0]["error"].as_str().unwrap().contains("core-1 is stopped"), "{results}");
     }
-}
-
-#[test]
-fn the_files_of_flock_become_a_valid_cluster_file() {
-    let sandbox = Sandbox::new(program!());
-    let hosts = "gate ansible_ssh_host=10.1.1.9\n[core]\ncore-01 ansible_ssh_host=10.1.1.1\ncore-02 ansible_ssh_host=10.1.1.2\n[db]\ncore-02\n";
-    let networks = "networks: { bmc: 10.0.0.0, system: 10.1.0.0, compute: 10.1.1.0 }\nmasks:\n  system: 16\n  system: 16\nntps: [10.1.1.253]\n\
-                    dhcp_masks: { compute: 255.255.255.0 }\nsysops:\n  - 10.1.1.254\nmaster: core-01\n";
-    let boot =
-        "# For jockey\nboot_server=10.1.1.254\ndhcp_range=\"10.1.1.1,10.1.1.128,255.255.255.0,6h\"\ninterface=eth1\n";
-    let convert = |change: &dyn Fn(&str) -> String| {
-        for (name, text) in
-            [("hosts", hosts), ("networks.yml", networks), ("space/hosts", boot), ("keys/sysop.pub", "ssh-rsa AAAA\n")]
-        {
-            sandbox.write(&format!("flock/{name}"), &change(text));
-        }
-        sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json()
-    };
-    let converted = convert(&str::to_owned);
-    assert_eq!(converted["nodes"], json!({ "core-01": "core-01", "core-02": "core-02", "gate": "gate" }));
-    assert_eq!(converted["notes"].as_array().unwrap().len(), 3, "{converted}");
-    assert!(converted["text"].as_str().unwrap().contains("time_servers: [\"10.1.1.253\"]"), "{converted}");
-    for part in [
-        "compute: \"10.1.1.0/24\"",
-        "subnet: \"10.1.1.0/24\"",
-        "inventory: flock/hosts, group: core }",
-        "admin_from: [\"10.1.1.254\"]",
-    ] {
-        assert!(converted["text"].as_str().unwrap().contains(part), "{part}: {converted}");
-    }
-    let from_windows = |text: &str| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
-    assert_eq!(convert(&from_windows), converted);
-
-    shell(&sandbox, "muster import flock flock; muster validate; muster validate --profile baseline").success();
-    assert_says(&sandbox.muster(&["import", "flock", "flock"]).exits(64), "already exists");
-    sandbox.write("flock/hosts", "[core]\ncore-03 mysql_id=7\ncore-02\n");
-    let shifted = sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json();
-    assert_eq!(shifted["nodes"], json!({ "core-02": "core-02", "core-03": "core-03" }));
-    sandbox.write("flock/space/hosts", "boot_server=soon");
-    assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
-    sandbox.write("flock/networks.yml", "masks:\n  system: 16\n  system: 24\n");
-    assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "duplicate key");
 }
