@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::new_sandbox;
-use muster_testkit::{Sandbox, Traces, program, require_nodes};
+use muster_testkit::{Sandbox, Traces, program, require_nodes, scenarios};
 use serde_json::Value;
 
 const PLUGINS: [&str; 6] = ["ec2", "nova", "azure", "cloudsigma", "cloudbroker", "docker"];
@@ -26,6 +26,12 @@ fn read(sandbox: &Sandbox, cluster: &str, node: &str, path: &str) -> String {
 
 fn node<'v>(of: &'v Value, name: &str) -> &'v Value {
     of["nodes"].as_array().unwrap().iter().find(|node| node["name"] == name).unwrap()
+}
+
+scenarios! {
+    "files.scenarios.md":
+    commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_reported,
+    user_data_is_shown_as_occopus_would_give_it,
 }
 
 #[test]
@@ -168,73 +174,4 @@ fn commands_of_templates_run_only_when_something_is_created() {
         up(&sandbox, Path::new(file));
         assert_eq!(runs(), 1);
     }
-}
-
-const INFRA: &str = "infra_name: small\nuser_id: u\nvariables: { word: one }\nnodes:\n  - { name: box, type: box }\n  \
-                     - { name: ends, type: ends }\n  - { name: shut, type: shut }\n";
-const DEFINITIONS: &str = r#"
-'node_def:box':
-  - resource: { type: docker, endpoint: e, origin: o, image: i, tag: t }
-    contextualisation: { type: docker, env: ["word={{variables.word}}"], command: [sh, -c, "mkdir -p /srv/w/a; echo $word > /srv/w/word; cd /srv/w; exec python3 -m http.server 80"] }
-    health_check: { ports: [80], urls: ["http://{{ip}}/a"] }
-'node_def:ends':
-  - resource: { type: docker, endpoint: e, origin: o, image: i, tag: t }
-    contextualisation: { type: docker, env: [a=b], command: "sh -c /nowhere/start.sh" }
-'node_def:shut':
-  - resource: { type: ec2, endpoint: e, regionname: r, image_id: i, instance_type: t }
-    health_check: { ports: [81], timeout: 1 }
-"#;
-
-#[test]
-fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_reported() {
-    require_nodes();
-    let sandbox = new_sandbox();
-    let file = sandbox.write("infra.yaml", INFRA);
-    let definitions = sandbox.write("other/definitions.yaml", DEFINITIONS);
-    let (file, definitions) = (file.to_str().unwrap(), definitions.to_str().unwrap());
-    let args = ["up", "--json", "--provider", "local", "--node-definitions", definitions, file];
-    let reported = sandbox.muster(&args).exits(3).json();
-    assert_eq!(node(&reported, "box-1")["phase"], "ready", "{reported}");
-    let reason = |of: &Value, name: &str| node(of, name)["reason"].as_str().unwrap().to_owned();
-    let ends = reason(&reported, "ends-1");
-    assert!(ends.contains("ended with code 127") && ends.contains("/nowhere/start.sh"), "{ends}");
-    let shut = reason(&reported, "shut-1");
-    assert!(shut.contains("check port 81 did not pass from here within 1 s: connection refused"), "{shut}");
-    assert_eq!(read(&sandbox, "small", "box-1", "/srv/w/word"), "one\n");
-    // The files are found again by their recorded paths.
-    sandbox.muster(&["node", "reboot", "box-1"]).success();
-    sandbox.muster(&["exec", "box-1", "--", "/etc/muster/container/check"]).success();
-    sandbox.write(
-        "infra.yaml",
-        &INFRA
-            .replace("word: one", "word: two")
-            .replace("  - { name: ends, type: ends }\n  - { name: shut, type: shut }\n", ""),
-    );
-    let reported = sandbox.muster(&[&args[..], &["--yes", "--allow-destroy=2"]].concat()).success().json();
-    assert_eq!(reported["removed"].as_array().unwrap().len(), 2, "{reported}");
-    assert_eq!(read(&sandbox, "small", "box-1", "/srv/w/word"), "two\n");
-}
-
-#[test]
-fn user_data_is_shown_as_occopus_would_give_it() {
-    let sandbox = new_sandbox();
-    let file = set("ec2-ping");
-    let file = file.to_str().unwrap();
-    let render = |more: &[&str]| {
-        sandbox.muster(&[&["file", "render", file, "--provider", "local", "--node", "ping-sender-1"], more].concat())
-    };
-    let waits = render(&[]).exits(64).stderr;
-    assert!(waits.contains("needs the address of ping-receiver-1"), "{waits}");
-    let shown = render(&["--address", "ping-receiver-1=192.0.2.7", "--address", "ping-sender-1=192.0.2.8"]).success();
-    assert!(shown.stdout.starts_with("#cloud-config\nwrite_files:"), "{shown}");
-    assert!(shown.stdout.contains("TARGET=192.0.2.7\n"), "{shown}");
-    let both = render(&["--any-address", "192.0.2.7,10.0.0.7", "--json"]).success().json();
-    assert_eq!(both["nodes"][0]["user_data"].as_str().unwrap(), shown.stdout);
-    assert!(both["nodes"][0]["document"].as_str().unwrap().contains("hostname: ping-sender-1"), "{both}");
-    sandbox.muster(&["validate", file]).success();
-    let refused = sandbox.muster(&["plan", set("cloudsigma-ping").to_str().unwrap()]).exits(65).stderr;
-    assert!(refused.contains("M0307") && refused.contains("--provider"), "{refused}");
-    sandbox.muster(&["validate", file, "--provider", "local", "--node-definitions", "/nonexistent"]).exits(65);
-    let cluster = sandbox.write("cluster.yaml", "cluster: a\ngroups: { web: {} }\n");
-    sandbox.muster(&["validate", cluster.to_str().unwrap(), "--node-definitions", "/nonexistent"]).exits(64);
 }
