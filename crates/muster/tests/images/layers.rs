@@ -1,6 +1,6 @@
 //! The content of images, and when they can be removed.
 
-use muster_testkit::{Package, Repository, require_nodes};
+use muster_testkit::{Package, Repository, require_nodes, scenarios};
 
 use crate::{Images, base, build, listed, new_sandbox, run};
 
@@ -19,6 +19,11 @@ const CHANGES: &str = "set -e\n\
 
 const FILE: &str = "cluster: layered\ngroups:\n  a:\n    image: debian-12\n    local: { init: agent }\n    \
                     cloud_init: { packages: [muster-changes] }\n";
+
+scenarios! {
+    "layers.scenarios.md":
+    nothing_is_made_for_the_machine_s_own_programs,
+}
 
 #[test]
 fn a_layer_holds_all_that_its_packages_changed() {
@@ -52,15 +57,4 @@ fn a_layer_holds_all_that_its_packages_changed() {
     sandbox.muster(&["down", "layered", "--yes"]).success();
     sandbox.muster(&["image", "rm", &id[..8]]).success();
     assert_eq!(listed(&sandbox, &id), None);
-}
-
-#[test]
-fn nothing_is_made_for_the_machine_s_own_programs() {
-    let sandbox = new_sandbox();
-    let file = sandbox.write("cluster.yaml", "cluster: x\ngroups:\n  a: { count: 1 }\n");
-    let output = sandbox.muster(&["image", "build", "-f", file.to_str().unwrap()]).success();
-    assert!(output.stderr.contains("Nothing to build"), "{output}");
-    let unknown = sandbox.muster(&["image", "build", "debian-99"]).exits(1);
-    assert!(unknown.stderr.contains("available are host, debian-12"), "{unknown}");
-    sandbox.muster(&["image", "rm", "zzzz"]).exits(64);
 }
