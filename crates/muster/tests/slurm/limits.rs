@@ -1,44 +1,13 @@
 //! Which files a cleaning selects, and which limits the file cannot have.
 
-use std::process::Command;
+use muster_testkit::{Sandbox, program, scenarios};
 
-use muster_testkit::{Running, Sandbox, program, scenarios};
-
-const LIBRARY: &str = include_str!("../../../../recipes/slurm/limits/limits.sh");
 const SMALL: &str = include_str!("../../../../examples/slurm.yaml");
-
-/// Lists what is unused for 30 days, when `days` have passed.
-fn unused(days: u32, spared_uids: &str) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    let script = format!(
-        r#"{LIBRARY}
-        mkdir -p outside scratch/lost+found scratch/empty scratch/top/empty
-        touch outside/file scratch/lost+found/file
-        cd scratch/top
-        touch -d 2001-01-01 moved
-        touch -a -d '+20 days' read
-        touch -m -d '+20 days' written
-        ln -s ../../outside link
-        cd ..
-        date() {{ command date -d '+{days} days' +%s; }}
-        find_unused "$(pwd -P)" 2592000 "{spared_uids}" -printf '%P\n' | sort | xargs"#
-    );
-    let mut command = Command::new("sh");
-    command.current_dir(folder.path()).args(["-euc", &script]);
-    Running::start(command).wait().success().stdout.trim().to_owned()
-}
 
 scenarios! {
     "limits.scenarios.md":
     settings_that_would_do_harm_or_nothing_are_refused,
-}
-
-#[test]
-fn a_cleaning_follows_no_link_and_spares_what_is_in_use() {
-    assert_eq!(unused(29, ""), "");
-    assert_eq!(unused(31, "4242"), "top/empty top/link top/moved");
-    assert_eq!(unused(51, ""), "top/empty top/link top/moved top/read top/written");
-    assert_eq!(unused(51, "4242 $(id -u)"), "");
+    a_cleaning_follows_no_link_and_spares_what_is_in_use,
 }
 
 #[test]
