@@ -138,15 +138,21 @@ impl Sandbox {
         let path = self.work().join(name);
         fs_err::create_dir_all(path.parent().expect("it is below the work folder")).expect("folders can be made");
         fs_err::write(&path, text).expect("a file can be written");
+        for part in path.ancestors().take_while(|part| part.starts_with(self.work())) {
+            user::give(self.user, part);
+        }
         path
     }
 
     /// The program with this sandbox's environment, if it must be started by other means than `muster` and `start`.
     pub fn command<A: AsRef<std::ffi::OsStr>>(&self, arguments: &[A]) -> Command {
-        let mut command = {
-            let lent = self.user.map(|user| RunAs { user, accounts: self.accounts });
-            user::command(lent, &self.program, &self.root().join("lent"), &self.work())
-        };
+        self.command_of(&self.program, arguments)
+    }
+
+    /// The same for any program, which runs as this sandbox's user.
+    pub(crate) fn command_of<A: AsRef<std::ffi::OsStr>>(&self, program: &Path, arguments: &[A]) -> Command {
+        let lent = self.user.map(|user| RunAs { user, accounts: self.accounts });
+        let mut command = user::command(lent, program, &self.root().join("lent"), &self.work());
         let passed_on = PASSED_ON.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
         command.args(arguments).env_clear().envs(passed_on);
         for (name, folder) in [

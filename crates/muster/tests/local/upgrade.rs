@@ -117,7 +117,8 @@ fn a_stopped_node_whose_new_agent_fails_is_not_replaced() {
     let (sandbox, older) = (Sandbox::new(today()), install_older(&today(), folder.path()));
     sandbox.write("cluster.yaml", "cluster: demo\ngroups: { web: { count: 1, on_failure: replace } }\n");
     run(&sandbox, &older, &["up"]).success();
-    run(&sandbox, &older, &["exec", "web-1", "--", "sh", "-c", "cd /var/lib/muster; rm migrated; mkdir migrated"]).success();
+    run(&sandbox, &older, &["exec", "web-1", "--", "sh", "-c", "cd /var/lib/muster; rm migrated; mkdir migrated"])
+        .success();
     run(&sandbox, &older, &["stop", "--yes"]).success();
     let machine = || sandbox.muster(&["status", "--json"]).json()["nodes"][0]["id"].clone();
     let before = machine();

@@ -3,7 +3,7 @@
 pub mod scenario;
 mod transcript;
 
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -245,12 +245,11 @@ fn start(sandbox: &Sandbox, command: &str, expected: Expected<'_>) -> (Running, 
 
 /// Starts commands as a reader does: in the sandbox's folder, with `muster` on the path.
 pub fn shell(sandbox: &Sandbox, commands: &str) -> Running {
-    let (like, mut bash) = (sandbox.command::<&str>(&[]), Command::new("bash"));
-    bash.env_clear().envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mut bash = sandbox.command_of(Path::new("bash"), &["-euo", "pipefail", "-c", commands]);
     let folder = sandbox.program().with_file_name("");
-    let path = like.get_envs().find_map(|(name, value)| value.filter(|_| name == "PATH"));
-    bash.env("PATH", format!("{}:{}", folder.display(), path.unwrap_or_default().display()));
-    bash.args(["-euo", "pipefail", "-c", commands]).current_dir(sandbox.work());
+    let path = bash.get_envs().find_map(|(name, value)| value.filter(|_| name == "PATH"));
+    let path = format!("{}:{}", folder.display(), path.unwrap_or_default().display());
+    bash.env("PATH", path);
     Running::start(bash)
 }
 
