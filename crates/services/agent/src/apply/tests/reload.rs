@@ -136,6 +136,8 @@ async fn a_crash_at_any_record_does_not_lose_the_one_of_a_repair() {
                 continue;
             }
             fs_err::write(&journal, [&before, records[..count].concat().as_slice()].concat()).unwrap();
+            // At the time of the crash, these records were not flushed yet.
+            fs_err::write(journal.with_extension("flushed"), before.len().to_string()).unwrap();
             node.write("conf", if repaired { "ours" } else { "theirs" });
             node.write("loaded", "theirs");
             let agent = node.agent();
