@@ -100,6 +100,7 @@ pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Optio
 }
 
 /// Completes the record of a node once, before its document is replaced.
+/// A revert drops the result, since it belongs to the edited file.
 pub(crate) fn record_ran_as(rendering: Rendering<'_>, record: &mut NodeRecord) {
     if record.values.contains_key(NodeValues::RAN_AS) {
         return;
