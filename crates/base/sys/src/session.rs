@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -114,6 +114,18 @@ impl Session {
             }
         }
     }
+}
+
+/// The child writes a line with its process id before its program starts, so the reader learns the id even if this process dies.
+pub fn announce_id(command: &mut Command, mut pipe: io::PipeWriter) {
+    let announce = move || {
+        let mut line = io::Cursor::new([0; 16]);
+        writeln!(line, "{}", std::process::id())?;
+        let length = line.get_ref().iter().take_while(|byte| **byte != 0).count();
+        pipe.write_all(&line.get_ref()[..length])
+    };
+    // SAFETY: it formats on the stack, and makes only async-signal-safe calls.
+    unsafe { command.pre_exec(announce) };
 }
 
 /// Everything that the child needs between fork and exec. The child may not allocate, since another thread may have held

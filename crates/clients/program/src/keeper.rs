@@ -1,10 +1,10 @@
 //! Kills a program and deletes its temporary folder if this process dies before it can do that itself.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-use muster_sys::session::Session;
+use muster_sys::session::{Session, announce_id};
 
 use crate::{Process, command};
 
@@ -16,19 +16,16 @@ const SCRIPT: &str = r#"if read -r group; then read -r _; kill -KILL "-$group"; 
 pub struct Keeper {
     /// Is dropped first, so that the shell does not see the end of its input.
     _shell: Process,
-    input: io::PipeWriter,
+    _input: io::PipeWriter,
 }
 
 impl Keeper {
-    pub fn start(temporary_folder: &Path) -> io::Result<Self> {
+    /// `program` has to start in a session of its own. Drop the keeper before its process, whose id may be reused after that.
+    pub fn start(program: &mut Command, temporary_folder: &Path) -> io::Result<Self> {
         let (reader, input) = io::pipe()?;
+        announce_id(program, input.try_clone()?);
         let mut shell = command("/bin/sh", &["-c", SCRIPT]);
         shell.arg(std::path::absolute(temporary_folder)?).stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self { _shell: Process::start(Session::default(), shell).map_err(io::Error::other)?, input })
-    }
-
-    /// Drop the keeper before the process, whose id may be reused after that.
-    pub fn watch(&mut self, process: &Process) -> io::Result<()> {
-        self.input.write_all(format!("{}\n", process.id()).as_bytes())
+        Ok(Self { _shell: Process::start(Session::default(), shell).map_err(io::Error::other)?, _input: input })
     }
 }

@@ -224,7 +224,7 @@ impl From<RunError> for io::Error {
 /// Dropping this value before it is settled kills all processes of the program.
 struct Started {
     /// Is dropped before the process.
-    keeper: Option<Keeper>,
+    _keeper: Option<Keeper>,
     running: Running,
     is_settled: bool,
 }
@@ -232,7 +232,7 @@ struct Started {
 impl Started {
     fn new(mut command: Command, kept: Kept, group: Group<'_>) -> io::Result<Self> {
         let keeper = match group {
-            Group::AlsoEndsWithCaller { temporary_folder } => Some(Keeper::start(temporary_folder)?),
+            Group::AlsoEndsWithCaller { temporary_folder } => Some(Keeper::start(&mut command, temporary_folder)?),
             Group::EndsWithProgram | Group::OutlivesProgram | Group::OfCaller => None,
         };
         let output = match kept {
@@ -250,11 +250,7 @@ impl Started {
             error => io::Error::other(muster_stdx::chain(&error)),
         })?;
 
-        let mut started = Self { keeper, running: Running { process, output }, is_settled: false };
-        if let Some(keeper) = &mut started.keeper {
-            keeper.watch(&started.running.process)?;
-        }
-        Ok(started)
+        Ok(Self { _keeper: keeper, running: Running { process, output }, is_settled: false })
     }
 
     async fn collect(&mut self, kept: Kept, stdout: &mut Vec<u8>) -> Result<Finished, RunError> {

@@ -1,6 +1,7 @@
 //! Tests with real processes.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -100,14 +101,14 @@ async fn background_processes_stay_only_on_request() {
     eventually(|| folder.path().join("answered").exists()).await;
 }
 
-/// The test starts itself as the caller that is killed.
+/// The test starts itself as the caller. The program kills the caller as early as it can.
 #[tokio::test]
 async fn a_caller_that_is_killed_leaves_no_process_and_no_folder() {
     const VARIABLE: &str = "MUSTER_TEST_FOLDER";
     if let Some(folder) = std::env::var_os(VARIABLE) {
         let folder = Path::new(&folder);
         let temporary = folder.join("temporary");
-        let program = shell("sleep 600 & echo $! >ids; wait", folder, LONG).ending_with_caller(&temporary);
+        let program = shell("echo $$ >ids; kill -KILL $PPID; sleep 600", folder, LONG).ending_with_caller(&temporary);
         panic!("{:?}", program.run().await);
     }
 
@@ -115,11 +116,8 @@ async fn a_caller_that_is_killed_leaves_no_process_and_no_folder() {
     let temporary = folder.path().join("temporary");
     shell("mkdir temporary; touch temporary/part", folder.path(), LONG).run().await.unwrap();
     let mut caller = command(std::env::current_exe().unwrap(), &["a_caller_that_is_killed"]);
-    let mut caller = caller.env(VARIABLE, folder.path()).stdout(std::process::Stdio::null()).spawn().unwrap();
-    eventually(|| ids(folder.path()).len() == 1).await;
-
-    caller.kill().unwrap();
-    caller.wait().unwrap();
+    let status = caller.env(VARIABLE, folder.path()).stdout(std::process::Stdio::null()).status().unwrap();
+    assert_eq!((status.signal(), ids(folder.path()).len()), (Some(libc::SIGKILL), 1));
     eventually(|| are_gone(&ids(folder.path())) && !temporary.exists()).await;
 }
 

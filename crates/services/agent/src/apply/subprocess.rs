@@ -137,12 +137,11 @@ async fn run_watched(
 ) -> Result<(i32, Output), StepError> {
     let name = command.get_program().to_string_lossy().into_owned();
     let failed = |source: io::Error| StepError::Program { program: name.clone(), source };
-    let (command, mut opener) = gated(&command).map_err(failed)?;
+    let (mut command, mut opener) = gated(&command).map_err(failed)?;
+    let keeper = filled_folder.map(|(folder, _)| Keeper::start(&mut command, folder)).transpose().map_err(failed)?;
     let mut running = Running::start(command).map_err(failed)?;
-    let mut keeper = filled_folder.map(|(folder, _)| Keeper::start(folder)).transpose().map_err(failed)?;
-    if let Some(keeper) = &mut keeper {
-        keeper.watch(&running.process).map_err(failed)?;
-    }
+    // It has to be dropped before the process.
+    let _keeper = keeper;
     let process = running.process.id();
     let ticks = muster_sys::process::start_ticks(process).map_err(failed)?;
     (context.running)((process, ticks)).map_err(StepError::Journal)?;
