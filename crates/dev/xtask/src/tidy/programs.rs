@@ -1,6 +1,14 @@
-//! Checks that services start programs only through `muster-program`, and call `systemctl` only through its wrapper.
+//! Checks that services and other code on nodes start programs only through `muster-program`, and call `systemctl` only through its wrapper.
 
 use super::file::File;
+
+/// The folders with code that runs on nodes.
+const FOLDERS: [&str; 4] = [
+    "crates/services",
+    "crates/adapters/executor/src",
+    "crates/adapters/gossip",
+    "crates/adapters/providers/metal/src/guest",
+];
 
 /// A way to do a job without the one mechanism for it.
 struct Rule {
@@ -8,7 +16,7 @@ struct Rule {
     /// The patterns count only in files with one of these texts, since other types have methods of the same names.
     signs: &'static [&'static str],
     advice: &'static str,
-    /// Files below `crates/services`, each with its reason.
+    /// The ends of the paths of files, each with its reason.
     exceptions: &'static [(&'static str, &'static str)],
 }
 
@@ -21,6 +29,10 @@ const RULES: [Rule; 2] = [
             ("agent/src/relay/desktop.rs", "x11vnc lasts as long as the user's connection, which is its input"),
             ("agent/src/services/process.rs", "the watchdog owns the processes of a service, and waits with its lease"),
             ("agent/src/vpn/mod.rs", "the tunnel outlives the agent"),
+            (
+                "gossip/src/handlers/run.rs",
+                "as in Serf, a handler outlives the agent, and holds both ends of its output",
+            ),
             ("backup-runner/src/restic.rs", "the output of restic is a stream without a limit"),
             ("backup-runner/src/test_restore.rs", "it reads the beginning of such a stream"),
             ("engine/src/compile/load/local_commands.rs", "the user's command needs the user's terminal"),
@@ -40,13 +52,13 @@ pub(super) fn complaints(files: &[File]) -> Vec<String> {
 
 impl Rule {
     fn complaints_of(&self, file: &File) -> Vec<String> {
-        let Ok(inner) = file.path.strip_prefix("crates/services") else { return Vec::new() };
-        if inner.iter().any(|part| part == "tests" || part == "tests.rs") {
+        let is_test = file.path.iter().any(|part| part == "tests" || part == "tests.rs");
+        if is_test || !FOLDERS.iter().any(|folder| file.path.starts_with(folder)) {
             return Vec::new();
         }
         let path = file.path.display();
         let breaches = self.breaches(&file.text);
-        match self.exceptions.iter().find(|(name, _)| inner.as_os_str() == *name) {
+        match self.exceptions.iter().find(|(name, _)| file.path.ends_with(name)) {
             Some((_, reason)) if breaches.is_empty() => {
                 vec![format!("{path}: its exception in tidy/programs.rs is no longer needed: {reason}")]
             }
@@ -79,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_way_is_reported_only_in_the_product_of_services() {
+    fn a_second_way_is_reported_only_in_the_code_of_nodes() {
         for text in [
             "use std::process::Command;\nCommand::new(\"ls\").output()",
             "subprocess::command(program, &[])\n    .status()",
@@ -87,6 +99,7 @@ mod tests {
             "machine.find(\"systemctl\")",
         ] {
             assert_eq!(count("crates/services/agent/src/a.rs", text), 1, "{text}");
+            assert_eq!(count("crates/adapters/providers/metal/src/guest/a.rs", text), 1, "{text}");
             assert_eq!(count("crates/services/agent/src/tests/a.rs", text), 0, "{text}");
             assert_eq!(count("crates/clients/program/src/a.rs", text), 0, "{text}");
         }

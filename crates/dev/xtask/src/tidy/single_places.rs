@@ -10,7 +10,12 @@ struct Job {
     instead: &'static str,
 }
 
-const JOBS: [Job; 2] = [
+const JOBS: [Job; 3] = [
+    Job {
+        signs: &["impl clientcertverifier"],
+        places: &["crates/clients/transport/src/peer.rs"],
+        instead: "use the verifier of clients in `muster_transport`",
+    },
     Job {
         signs: &["servercertverifier", ".dangerous()"],
         places: &["crates/base/tls"],

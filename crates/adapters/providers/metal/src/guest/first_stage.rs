@@ -102,9 +102,9 @@ impl FirstStage<'_> {
     async fn mount_root(&self) -> io::Result<()> {
         self.server.report_once(Stage::Downloading, "").await;
         create_private_dir(Path::new(FOLDER))?;
-        output(&mut shell(r#"mount -t tmpfs -o mode=700,size=80% muster "$folder""#))?;
+        output(shell(r#"mount -t tmpfs -o mode=700,size=80% muster "$folder""#, &[]))?;
         self.server.download(&self.boot.root, &PathBuf::from(FOLDER).join("root")).await?;
-        output(shell(MOUNT).env("root", self.root))?;
+        output(shell(MOUNT, &[("root", &self.root)]))?;
         node_files::write_system(self.root, &self.boot)
     }
 
@@ -159,11 +159,10 @@ impl FirstStage<'_> {
             let detail = format!("{description}, disk {}", order.id);
             say(&detail);
             self.server.report_once(Stage::Writing, &detail).await;
-            let mut command = shell(INSTALL);
-            command.args(["install", step]).env("root", self.root).env("disk", &disk.device);
+            let mut command = shell(INSTALL, &[("root", &self.root), ("disk", &disk.device)]);
+            command.args(["install", step]).env("arguments", &self.boot.arguments);
             command.env("unfinished", &marks.unfinished).env("finished", &marks.finished);
-            let result = output(command.env("arguments", &self.boot.arguments));
-            result.map_err(|error| io::Error::other(format!("{detail}: {error}")))?;
+            output(command).map_err(|error| io::Error::other(format!("{detail}: {error}")))?;
         }
         Ok(())
     }

@@ -2,11 +2,10 @@
 
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
-use std::process::Command;
 
 use serde::Deserialize;
 
-use super::output;
+use super::{command, output};
 use crate::hardware::{Card, DiskFacts, Hardware, Marks};
 
 /// A blank disk has no signature, and only one value in this many bytes at each end.
@@ -79,8 +78,8 @@ fn cards() -> io::Result<Vec<Card>> {
 }
 
 pub(super) fn disks() -> io::Result<Vec<DiskFacts>> {
-    output(Command::new("udevadm").args(["settle", "--timeout", "60"])).ok();
-    let listing = output(Command::new("lsblk").args(["--json", "--tree", "--bytes", "--output", COLUMNS]))?;
+    output(command("udevadm", &["settle", "--timeout", "60"])).ok();
+    let listing = output(command("lsblk", &["--json", "--tree", "--bytes", "--output", COLUMNS]))?;
     let devices = serde_json::from_str::<Listing>(&listing)?.blockdevices;
     Ok(devices.iter().filter(|device| device.kind == "disk" && device.size > 0).map(facts).collect())
 }
@@ -115,8 +114,9 @@ fn named_content(disk: &Device) -> Option<String> {
 
 /// What cannot be examined is not blank.
 fn other_content(device: &Path, bytes: u64) -> String {
-    let signatures = output(Command::new("wipefs").args(["--no-act", "--noheadings", "--output", "TYPE"]).arg(device));
-    match signatures.and_then(|signatures| Ok((signatures, has_uniform_ends(device, bytes)?))) {
+    let mut wipefs = command("wipefs", &["--no-act", "--noheadings", "--output", "TYPE"]);
+    wipefs.arg(device);
+    match output(wipefs).and_then(|signatures| Ok((signatures, has_uniform_ends(device, bytes)?))) {
         Ok((signatures, _)) if !signatures.trim().is_empty() => {
             signatures.split_whitespace().collect::<Vec<_>>().join(" and ")
         }

@@ -30,15 +30,16 @@ pub(super) fn store() -> Option<String> {
 pub(super) fn secret(root: &Path, may_create: bool) -> Option<Vec<u8>> {
     let problem = |error: io::Error| say(&format!("cannot use the key of this machine: {}", chain(&error)));
     let from_tpm =
-        Path::new(TPM).exists().then(|| output(shell(ASK_TPM).env("root", root)).map_err(problem).ok()).flatten();
+        Path::new(TPM).exists().then(|| output(shell(ASK_TPM, &[("root", &root)])).map_err(problem).ok()).flatten();
     let from_tpm = from_tpm.and_then(|text| hex::decode(text.trim()).ok()).filter(|secret| secret.len() >= 32);
     let has_variables = Path::new("/sys/firmware/efi").exists();
     from_tpm.or_else(|| has_variables.then(|| variable(may_create).map_err(problem).ok()).flatten().flatten())
 }
 
 fn variable(may_create: bool) -> io::Result<Option<Vec<u8>>> {
-    output(&mut shell(
+    output(shell(
         "grep -q ' efivarfs ' /proc/mounts || { modprobe efivarfs; mount -t efivarfs -o nosuid,nodev,noexec efivarfs /sys/firmware/efi/efivars; }",
+        &[],
     ))?;
     if may_create && !Path::new(KEY_VARIABLE).exists() {
         let secret: [u8; 32] = rand::random();

@@ -8,12 +8,13 @@ mod rescue;
 mod server;
 mod state;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use muster_netboot::Stage;
+use muster_program::Program;
 use muster_stdx::chain;
 use muster_types::Redacted;
 
@@ -63,20 +64,28 @@ fn say(text: &str) {
 }
 
 /// The standard output of a program. The error has the end of its messages.
-fn output(command: &mut Command) -> io::Result<String> {
+fn output(mut command: Command) -> io::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let ended = command.env("PATH", muster_sys::SEARCH_PATH).stdin(Stdio::null()).output();
-    let ended = ended.map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))?;
-    if ended.status.success() {
-        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+    command.env("PATH", muster_sys::SEARCH_PATH).stdin(Stdio::null());
+    // The owner has a time limit for the whole boot.
+    let ended = Program::new(command, Program::UNLIMITED).in_callers_group().run_blocking();
+    let ended = ended.map_err(|error| io::Error::other(format!("{program} has no result: {error}")))?;
+    if ended.is_success() {
+        return Ok(ended.text());
     }
     let messages = String::from_utf8_lossy(&ended.stderr);
     let lines: Vec<&str> = messages.lines().collect();
     Err(io::Error::other(format!("{program} has failed: {}", lines[lines.len().saturating_sub(3)..].join("; "))))
 }
 
-fn shell(script: &str) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-ec", script]).env("folder", FOLDER);
+fn command(program: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments);
     command
+}
+
+fn shell(script: &str, variables: &[(&str, &dyn AsRef<OsStr>)]) -> Command {
+    let mut shell = command("sh", &["-ec", script]);
+    shell.env("folder", FOLDER).envs(variables.iter().copied());
+    shell
 }

@@ -51,11 +51,12 @@ fn carry_out(order: &RescueOrder) -> io::Result<Option<FoundSystem>> {
         return Err(io::Error::other(format!("two of its disks have such a system: {disk} and {other}")));
     }
 
-    let mut mount = shell(r#"mkdir -p "$folder"; mount -t ext4 -o "$access" "/dev/disk/by-partlabel/$mark" "$folder""#);
-    output(mount.env("mark", &disk.mark).env("access", if order.write.is_empty() { "ro" } else { "rw" }))?;
+    let mount = r#"mkdir -p "$folder"; mount -t ext4 -o "$access" "/dev/disk/by-partlabel/$mark" "$folder""#;
+    let access = if order.write.is_empty() { "ro" } else { "rw" };
+    output(shell(mount, &[("mark", &disk.mark), ("access", &access)]))?;
     let mut found = FoundSystem { mark: disk.mark.clone(), disk: hardware.id_of(disk).to_owned(), files: [].into() };
     let result = exchange_files(Path::new(FOLDER), order, &mut found);
-    output(&mut shell(r#"umount "$folder""#))?;
+    output(shell(r#"umount "$folder""#, &[]))?;
     result.map(|()| Some(found))
 }
 
