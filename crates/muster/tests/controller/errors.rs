@@ -38,12 +38,11 @@ fn the_manual_lists_exactly_the_codes_that_exist() {
 }
 
 #[test]
-fn an_order_names_its_process_in_a_field_or_in_the_words_of_an_earlier_version() {
+fn an_order_names_its_process_in_a_field_that_earlier_versions_lack() {
     let process = |event: Value| serde_json::from_value::<EventBody>(event).unwrap().ordering_process();
     let expected = Some(OrderingProcess { pid: 7, command: "muster serve".to_owned() });
-    assert_eq!(process(json!({ "type": "ordered", "by": "process 7 on head (muster serve)", "plan": "" })), expected);
-    assert_eq!(process(json!({ "type": "ordered", "by": "other words", "plan": "", "process": expected })), expected);
-    assert_eq!(process(json!({ "type": "ordered", "by": "other words", "plan": "" })), None);
+    assert_eq!(process(json!({ "type": "ordered", "by": "ada", "plan": "", "process": expected })), expected);
+    assert_eq!(process(json!({ "type": "ordered", "by": "ada", "plan": "" })), None);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod audit_log;
 pub(crate) mod cleanup;
 pub(crate) mod edition;
 mod former_state;
+mod image_builds;
 mod key_holders;
 mod machine_tables;
 mod node_documents;
@@ -46,7 +47,7 @@ const CLUSTER_STEPS: &[ClusterStep] = &[
 ];
 
 /// The steps for the documents that belong to no cluster. The same rules apply.
-const STATE_STEPS: &[StateStep] = &[audit_log::convert];
+const STATE_STEPS: &[StateStep] = &[audit_log::convert, image_builds::import];
 
 /// The program puts these into its registry. Steps use the rest of this crate, which therefore does not import them.
 pub const STEPS: Steps = Steps { of_clusters: CLUSTER_STEPS, of_state: STATE_STEPS };

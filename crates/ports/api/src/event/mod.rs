@@ -1,7 +1,5 @@
 //! Events of a run: the lines of `--jsonl`, and the rows of the event log.
 
-mod migrations;
-
 use muster_types::{ClusterName, MachineId, NodeName, Phase, RunId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -141,7 +139,7 @@ pub struct OrderingProcess {
 impl EventBody {
     /// The process of an event `ordered`.
     pub fn ordering_process(&self) -> Option<OrderingProcess> {
-        let Self::Ordered { by, process, .. } = self else { return None };
-        process.clone().or_else(|| migrations::ordering_process(by))
+        let Self::Ordered { process, .. } = self else { return None };
+        process.clone()
     }
 }

@@ -1,7 +1,5 @@
 //! Builds images with the agent and with packages, on a temporary instance.
 
-mod migrations;
-
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,11 +54,9 @@ impl Ec2ImageBuilder {
     }
 
     fn open(&self, scope: &str, settings: Option<&Tree>) -> Result<(Ec2Provider, Arc<SshAccess>)> {
-        let documents = self.documents.at(scope);
-        migrations::import_scope(&self.folder().join(scope), &documents)?;
         let context = OpenContext {
             scope: scope.to_owned(),
-            documents,
+            documents: self.documents.at(scope),
             data_dir: self.folder().join(scope),
             runtime_dir: self.folder(),
             settings: settings.cloned(),
