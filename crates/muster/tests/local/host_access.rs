@@ -2,7 +2,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
 use muster_testkit::{
@@ -31,6 +30,7 @@ fn get_as_nobody(port: u16) -> String {
 scenarios! {
     "host_access.scenarios.md":
     another_network_is_refused_before_a_machine_is_replaced,
+    folders_of_the_machine_are_seen_and_written_only_where_the_file_says_so,
 }
 
 #[test]
@@ -89,31 +89,6 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     assert_eq!((get(port), get(other).is_empty()), (String::new(), false));
     sandbox.muster(&["down", "--yes"]).success();
     assert_eq!(get(other), "");
-}
-
-#[test]
-fn folders_of_the_machine_are_seen_and_written_only_where_the_file_says_so() {
-    require_nodes();
-    let sandbox = Sandbox::new(program!());
-    sandbox.write("site/page", "hello\n");
-    let data = sandbox.root().join("cache/data");
-    // The user who runs the program must own the folder, so that the nodes can write to it.
-    fs_err::create_dir(&data).unwrap();
-    let owner = fs_err::metadata(sandbox.root().join("cache")).unwrap();
-    std::os::unix::fs::chown(&data, Some(owner.uid()), Some(owner.gid())).unwrap();
-    let text = "cluster: seen\ngroups:\n  web:\n    mounts:\n      /srv/site: ./site\n      /srv/data: { from: ../cache/data, write: true }\n";
-    sandbox.write("cluster.yaml", text);
-    sandbox.muster(&["up"]).success();
-    let page = sandbox.muster(&["exec", "web-1", "--", "cat", "/srv/site/page"]).success();
-    assert_eq!(page.stdout, "hello\n");
-    sandbox.muster(&["exec", "web-1", "--", "touch", "/srv/site/new"]).exits(1);
-    sandbox.muster(&["exec", "web-1", "--", "touch", "/srv/data/new"]).success();
-    assert!(data.join("new").exists());
-    sandbox.muster(&["down", "--yes"]).success();
-    assert!(data.join("new").exists() && sandbox.work().join("site/page").exists());
-    sandbox.write("cluster.yaml", &text.replace("./site", "./sight"));
-    let refused = sandbox.muster(&["up"]).exits(65);
-    assert!(refused.stderr.contains("cluster.yaml:5") && refused.stderr.contains("./sight"), "{refused}");
 }
 
 /// Two separate networks: one in which the program runs, instead of the machine's own, and one beyond it with a web server.
