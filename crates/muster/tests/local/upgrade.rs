@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox, install_older, program, replace_program, require_nodes, stripped};
+use muster_testkit::{
+    Output, PATIENCE, Running, Sandbox, install_older, program, replace_program, require_nodes, stripped, wait_for,
+};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -72,6 +75,35 @@ fn up_asks_and_restarts_one_node_after_the_other() {
     sandbox.muster(&["stop", "--yes"]).success();
     sandbox.muster(&["start"]).success();
     assert_eq!(supervisor(&sandbox)["release"], RELEASE);
+}
+
+#[test]
+fn a_node_that_an_older_controller_starts_with_the_new_agent_keeps_its_machine() {
+    require_nodes();
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [program, older] = folders.each_ref().map(|folder| install_older(&today(), folder.path()));
+    let sandbox = Sandbox::new(&program);
+    create(&sandbox, &program);
+    let mut controller = sandbox.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
+    assert!(controller.wait_line(PATIENCE, |_| true).is_some(), "{}", controller.stderr());
+    let node = || run(&sandbox, &older, &["status", "--json"]).json()["nodes"][0].take();
+    let machine = node()["id"].take();
+
+    replace_program(&today(), &program);
+    // The connection may end with the node.
+    run(&sandbox, &older, &["exec", "web-1", "--", "kill", "1"]);
+    wait_for("the end of the repair", PATIENCE, || {
+        let node = node();
+        // A controller that knows newer agents leaves the node ready.
+        (node["agent"] == RELEASE && (node["phase"] == "failed" || node["phase"] == "ready")).then_some(())
+    });
+    controller.signal(Signal::SIGTERM);
+    controller.wait();
+
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(upgraded(&sandbox), [true, true]);
+    assert_eq!(sandbox.muster(&["status", "--json"]).json()["nodes"][0]["id"], machine);
+    assert_has_its_data(&sandbox);
 }
 
 #[test]
