@@ -342,8 +342,10 @@ mod tests {
     #[test]
     fn failed_repairs_are_remembered_until_the_node_is_ready_or_others_work_on_it() {
         let event = |run: &str, body| Event { v: 1, at: Timestamp::now(), run: RunId::new(run), body };
-        let ordered =
-            |run, by: &str| event(run, EventBody::Ordered { by: by.to_owned(), plan: String::new(), process: None });
+        let ordered = |run, command: &str| {
+            let process = Some(muster_api::OrderingProcess { pid: 1, command: command.to_owned() });
+            event(run, EventBody::Ordered { by: String::new(), plan: String::new(), process })
+        };
         let node = |name: &str| NodeName::new(name).unwrap();
         let failed = |run, name| {
             let (message, log, hint) = (String::new(), Vec::new(), String::new());
@@ -353,7 +355,7 @@ mod tests {
             let (waiting_for, reason) = (String::new(), String::new());
             event(run, EventBody::Phase { node: node(name), phase: Phase::Ready, waiting_for, reason })
         };
-        let mut events = vec![ordered("a", "process 1 on here (muster serve)"), ordered("b", "process 2 (muster up)")];
+        let mut events = vec![ordered("a", HOLDER), ordered("b", "muster up")];
         events.extend([failed("a", "web-1"), failed("a", "web-2"), failed("a", "web-3"), failed("b", "web-4")]);
         events.extend([ready("a", "web-2"), failed("b", "web-3")]);
         assert_eq!(failed_repairs(&events), BTreeSet::from([node("web-1")]));

@@ -95,6 +95,11 @@ fn states_after_writes(host: &Host<'_>) -> Vec<(String, Tree)> {
                 states.extend(Tree::try_read(folder).map(|state| (std::mem::take(&mut call), state)));
             }
             kill(Pid::from_raw(traced.id().cast_signed()), Signal::SIGCONT).unwrap();
+        } else if line.starts_with("--- stopped by") {
+            // A child that writes before it executes its program is stopped too. It may have ended since.
+            if !Path::new(&format!("/proc/{}/task/{}", traced.id(), thread.trim())).exists() {
+                kill(Pid::from_raw(thread.trim().parse().unwrap()), Signal::SIGCONT).ok();
+            }
         } else if line.contains(") = ") {
             line.clone_into(&mut call);
         }
