@@ -11,6 +11,8 @@ const FOLD: &[&str] = &["-Wl,--icf=all"];
 /// Tests start the debug build thousands of times, and relocating it would take half of each start. With `-static`
 /// instead of the second option, each backtrace would first sort the unwind tables.
 const FIXED_ADDRESS: &[&str] = &["-no-pie", "-Wl,--no-dynamic-linker"];
+/// The linker script that leaves out the unwind tables.
+const NO_UNWINDING: &str = "no-unwinding.ld";
 /// Stores the relocations as a bitmap instead of a table.
 const PACKED_RELOCATIONS: &[&str] = &["-Wl,-z,pack-relative-relocs"];
 /// A static program relocates itself, and with an older glibc would crash on packed relocations.
@@ -18,11 +20,15 @@ const GLIBC_CHECK: &str = "#include <features.h>\n#if !__GLIBC_PREREQ(2, 36)\n#e
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-changed={NO_UNWINDING}");
     let is_static = var("CARGO_ENCODED_RUSTFLAGS")?.contains("+crt-static");
     if is_static && var("PROFILE")? == "debug" {
         link_with(FIXED_ADDRESS)?;
-    } else if is_static && libc_unpacks_relocations()? {
-        link_with(PACKED_RELOCATIONS)?;
+    } else if is_static {
+        link_with(&["-T", &format!("{}/{NO_UNWINDING}", var("CARGO_MANIFEST_DIR")?)])?;
+        if libc_unpacks_relocations()? {
+            link_with(PACKED_RELOCATIONS)?;
+        }
     }
     link_with(FOLD)
 }
