@@ -38,7 +38,7 @@ pub async fn render(request: &RenderRequest, context: &Context) -> Result<Vec<(N
     compiled.keep_recorded(&record.map(|record| record.reading).unwrap_or_default());
     let (order, members) = members(request, &compiled, context).await?;
     let hosts = HostNames::of(&[&compiled.reading]);
-    let wanted = request.node.as_ref().map(|name| hosts.node(name.as_str(), order.iter(), &*context.reporter));
+    let wanted = request.node.as_ref().map(|name| hosts.node(name.as_str(), order.iter())).transpose()?;
     let names: Vec<NodeName> = match &wanted.and_then(|node| node.parse::<NodeName>().ok()) {
         Some(node) if members.0.contains_key(node) => vec![node.clone()],
         Some(node) => {

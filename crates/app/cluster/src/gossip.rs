@@ -49,8 +49,7 @@ impl GossipClient {
             links.clients().node(AgentEndpoint { node: name.clone(), address: (address, AGENT_PORT).into() })
         };
         let hosts = HostNames::read(&opened, None).await?;
-        let only =
-            via.map(|via| hosts.node(via.as_str(), records.iter().map(|record| &record.name), &*opened.reporter));
+        let only = via.map(|via| hosts.node(via.as_str(), records.iter().map(|record| &record.name))).transpose()?;
         let chosen = records.iter().filter(|record| only.as_ref().is_none_or(|only| only == record.name.as_str()));
         let agents = chosen.filter_map(|record| Some(client(&record.name, *record.addresses.first()?))).collect();
         let ready = records.iter().filter(|record| record.phase == Phase::Ready).map(|record| record.name.clone());
@@ -63,14 +62,15 @@ impl GossipClient {
     }
 
     /// The node of this name, or else the one on this host.
-    pub fn node_called(&self, name: &NodeName) -> NodeName {
+    pub fn node_called(&self, name: &NodeName) -> Result<NodeName, Failure> {
         let nodes = self.records.iter().map(|record| &record.name);
-        self.hosts.node(name.as_str(), nodes, &*self.opened.reporter).parse().unwrap_or_else(|_| name.clone())
+        Ok(self.hosts.node(name.as_str(), nodes)?.parse().unwrap_or_else(|_| name.clone()))
     }
 
     /// Selects members by name, host, group, `status=failed` or tags.
     pub fn select<'m>(&self, set: &NodeSet, members: &[&'m MemberReply]) -> Result<Vec<&'m MemberReply>, Failure> {
         let candidates: Vec<Candidate<'_>> = members.iter().map(|member| candidate(member)).collect();
+        self.hosts.require_one_meaning(set, &candidates, true)?;
         let names = self.hosts.select(set, &candidates, true, &*self.opened.reporter).map_err(|unknown| {
             let there = fold_names(members.iter().map(|member| member.name.as_str()));
             Failure::usage(unknown, format!("members: {there}"))

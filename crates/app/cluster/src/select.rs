@@ -97,6 +97,7 @@ impl Known<'_> {
         }));
 
         let cluster = &opened.name;
+        hosts.require_one_meaning(&set, &candidates, groups == Groups::AnyForm)?;
         let selected = hosts.select(&set, &candidates, groups == Groups::AnyForm, &*opened.reporter);
         let names = selected.map_err(|unknown| {
             if let Some(group) = unknown.names.iter().find(|name| candidates.iter().any(|node| node.group == *name)) {
@@ -136,7 +137,7 @@ impl Opened {
     pub async fn node_called(&self, name: &str) -> Result<String, Failure> {
         let records = self.store.nodes(&self.name).await?;
         let hosts = HostNames::read(self, None).await?;
-        Ok(hosts.node(name, records.iter().map(|record| &record.name), &*self.reporter))
+        hosts.node(name, records.iter().map(|record| &record.name))
     }
 }
 

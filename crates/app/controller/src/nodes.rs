@@ -83,8 +83,11 @@ pub(crate) async fn show(
 
 async fn details(context: &Context, path: &NodePath) -> Result<Option<NodeDetails>, Failure> {
     let opened = context.open(Some(&path.name)).await?;
-    let name = opened.node_called(&path.node).await?;
-    let Some(node) = opened.nodes().await?.into_iter().find(|node| node.name.as_str() == name) else {
+    let nodes = opened.nodes().await?;
+    // Programs take the name from the list of nodes.
+    let is_node = nodes.iter().any(|node| node.name.as_str() == path.node);
+    let name = if is_node { path.node.clone() } else { opened.node_called(&path.node).await? };
+    let Some(node) = nodes.into_iter().find(|node| node.name.as_str() == name) else {
         return Ok(None);
     };
     let created_at = opened.store.cluster(&opened.name).await?.map(|cluster| cluster.created_at);

@@ -93,7 +93,7 @@ impl Subject {
         let store = context.store()?;
         let reading = store.cluster(cluster).await?.map(|record| record.reading).unwrap_or_default();
         let (hosts, records) = (HostNames::of(&[&reading]), store.nodes(cluster).await?);
-        let node = hosts.node(name.as_str(), records.iter().map(|record| &record.name), &*context.reporter);
+        let node = hosts.node(name.as_str(), records.iter().map(|record| &record.name))?;
         let node: NodeName = node.parse().unwrap_or_else(|_| name.clone());
 
         let group =

@@ -32,7 +32,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let peers = GossipClient::open(None, context).await?;
-    let node = args.node.as_ref().map(|node| peers.node_called(node));
+    let node = args.node.as_ref().map(|node| peers.node_called(node)).transpose()?;
     if args.metrics {
         let text = match &node {
             Some(node) => peers.ask_one(node, async |agent| agent.metrics().await).await?,

@@ -57,8 +57,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let peers = GossipClient::open(None, context).await?;
-    let from = &peers.node_called(&args.from);
-    let to = args.to.as_ref().map(|to| peers.node_called(to));
+    let from = &peers.node_called(&args.from)?;
+    let to = args.to.as_ref().map(|to| peers.node_called(to)).transpose()?;
     let times = round_trips::estimate(&peers, from, to.as_ref()).await?;
     if !context.printer.is_text() {
         let rtt = times.iter().map(|(to, rtt_ms)| RoundTrip { to, rtt_ms: *rtt_ms }).collect();

@@ -90,9 +90,10 @@ fn commands_take_the_names_of_hosts_and_groups() {
     for (name, host) in [("a3", "a3"), ("core", "a1"), ("core.example.org", "a1"), ("web!a3!web-3", "a1")] {
         assert_eq!(lab.muster(&format!("exec {name} -- hostname")).success().stdout.trim_end(), host, "{name}");
     }
-    let hidden = lab.muster("exec web-1 -- hostname").success();
-    assert_eq!(hidden.stdout, "a3\n");
-    assert_says(&hidden, &["warning: `web-1` means the node of that name", "for that host, write `web-3`"]);
+    for line in ["exec web-1 -- hostname", "explain web-1", "gossip info web-1", "node rm web-[1-2] --yes"] {
+        assert_says(&lab.muster(line).exits(64), &["and of the host of web-3", "`name=web-1` for the node"]);
+    }
+    assert_eq!(lab.muster("exec name=web-1 -- hostname").success().stdout, "a3\n");
     assert_says(&lab.muster("status").success(), &["HOST", "core.example.org"]);
     assert_eq!(lab.muster("status --json").success().json()["hosts"]["web-1"], "a3");
     lab.sandbox.write("terminal.py", include_str!("terminal.py"));
@@ -100,11 +101,11 @@ fn commands_take_the_names_of_hosts_and_groups() {
     let in_terminal = lab.run(&["python3", "terminal.py", "", program, "exec", "web", "--", "hostname"]).success();
     assert_says(&in_terminal, &["web-1 (a3)", "web-2 (core.example.org)"]);
     assert!(lab.muster("exec web -- hostname").success().stdout.contains("web-1  a3\n"));
-    assert_eq!(lab.muster("explain web-1 --json").success().json()["host"], "a3");
+    assert_eq!(lab.muster("explain name=web-1 --json").success().json()["host"], "a3");
     assert_says(&lab.muster("explain core").success(), &["web-2: ready", "host: core.example.org"]);
     assert_says(&lab.muster("gossip info a3").success(), &["web-1 (muster"]);
     assert_eq!(lab.muster("gossip members core --json").success().json()["members"][0]["name"], "web-2");
-    assert_says(&lab.muster("audit --node web-1").success(), &["exec a3"]);
+    assert_says(&lab.muster("audit --node a3").success(), &["exec a3"]);
     lab.muster("logs core.example.org").success();
     lab.muster("plan --limit a3").success();
     for line in [

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use muster_app::error::Failure;
 use muster_app::report::Reporter;
 use muster_spec::short_host_name;
 use muster_store::Reading;
 use muster_types::{Aliases, Candidate, NodeName, NodeSet, Unknown, fold_names};
+
+/// Before a name, it means only the node.
+const EXACT: &str = "name=";
 
 /// The names of the existing hosts of a cluster.
 #[derive(Debug, Default)]
@@ -38,6 +42,27 @@ impl HostNames {
         }
     }
 
+    /// Fails if a name in the set means a host, and also a node or a group that is elsewhere.
+    pub fn require_one_meaning(
+        &self,
+        set: &NodeSet,
+        candidates: &[Candidate<'_>],
+        accepts_groups: bool,
+    ) -> Result<(), Failure> {
+        for name in set.written_names() {
+            let Some(on_host) = self.nodes.get(name) else { continue };
+            if candidates.iter().any(|node| node.name == name) {
+                self.require_own_host(name)?;
+            } else if accepts_groups
+                && candidates.iter().any(|node| node.group == name && !on_host.iter().any(|it| it == node.name))
+            {
+                let hint = format!("write `@{name}` for the group, or `{EXACT}{}` for the host", on_host[0]);
+                return Err(Failure::usage(format!("`{name}` is the name of a group and of a host"), hint));
+            }
+        }
+        Ok(())
+    }
+
     /// The nodes that a set selects, in natural order.
     pub fn select<'a>(
         &self,
@@ -46,20 +71,12 @@ impl HostNames {
         accepts_groups: bool,
         reporter: &dyn Reporter,
     ) -> Result<Vec<&'a str>, Unknown> {
-        for name in set.written_names().filter(|name| self.nodes.contains_key(*name)) {
-            if candidates.iter().any(|node| node.name == name) {
-                self.warn_if_hidden(name, reporter);
-            }
-        }
         let left_out = set.hosts_left_out(candidates, &self.nodes);
         if !left_out.is_empty() {
             reporter.problem(
                 &format!("the pattern fits the names of nodes, so it does not mean the hosts {}", fold_names(left_out)),
                 "write out their names if you mean them too",
             );
-        }
-        if accepts_groups {
-            self.warn_of_hidden_groups(set, candidates, reporter);
         }
         self.select_quietly(set, candidates, accepts_groups)
     }
@@ -75,18 +92,16 @@ impl HostNames {
         set.select_from(candidates).or_else(|_| set.without_aliases(candidates, aliases).select_from(candidates))
     }
 
-    /// The node of this name, or else the one on this host. An unknown name is returned as it is.
-    pub fn node<'a>(
-        &self,
-        name: &str,
-        mut nodes: impl Iterator<Item = &'a NodeName>,
-        reporter: &dyn Reporter,
-    ) -> String {
-        if nodes.any(|node| node.as_str() == name) {
-            self.warn_if_hidden(name, reporter);
-            return name.to_owned();
+    /// The node of this name, or the one on this host. An unknown name is returned as it is.
+    pub fn node<'a>(&self, name: &str, mut nodes: impl Iterator<Item = &'a NodeName>) -> Result<String, Failure> {
+        if let Some(node) = name.strip_prefix(EXACT) {
+            return Ok(node.to_owned());
         }
-        self.nodes.get(name).and_then(|nodes| nodes.first()).map_or(name, String::as_str).to_owned()
+        if nodes.any(|node| node.as_str() == name) {
+            self.require_own_host(name)?;
+            return Ok(name.to_owned());
+        }
+        Ok(self.nodes.get(name).and_then(|nodes| nodes.first()).map_or(name, String::as_str).to_owned())
     }
 
     /// All names of the host of a node.
@@ -95,26 +110,14 @@ impl HostNames {
         hosts.map(|(name, _)| name.as_str())
     }
 
-    fn warn_of_hidden_groups(&self, set: &NodeSet, candidates: &[Candidate<'_>], reporter: &dyn Reporter) {
-        for name in set.written_names() {
-            let Some(on_host) = self.nodes.get(name) else { continue };
-            if candidates.iter().any(|node| node.group == name && !on_host.iter().any(|other| other == node.name)) {
-                reporter.problem(
-                    &format!("`{name}` means the host of that name, not the group"),
-                    &format!("for the group, write `@{name}`"),
-                );
-            }
-        }
-    }
-
-    fn warn_if_hidden(&self, node: &str, reporter: &dyn Reporter) {
+    /// Fails if the host with the name of this node has another node.
+    fn require_own_host(&self, node: &str) -> Result<(), Failure> {
         let others = self.nodes.get(node).filter(|nodes| nodes.iter().all(|other| other != node));
-        if let Some(other) = others.and_then(|nodes| nodes.first()) {
-            reporter.problem(
-                &format!("`{node}` means the node of that name, which is not on the host {node}"),
-                &format!("for that host, write `{other}`"),
-            );
-        }
+        let Some(other) = others.and_then(|nodes| nodes.first()) else { return Ok(()) };
+        Err(Failure::usage(
+            format!("`{node}` is the name of a node, and of the host of {other}"),
+            format!("write `{EXACT}{node}` for the node, or `{EXACT}{other}` for the host"),
+        ))
     }
 }
 

@@ -191,8 +191,11 @@ impl Monitor {
     pub(super) async fn node_called(&self, cluster: &ClusterName, name: &NodeName) -> Result<NodeName, Failure> {
         let reading = self.state.store.cluster(cluster).await?.map(|record| record.reading).unwrap_or_default();
         let records = self.state.store.nodes(cluster).await?;
-        let nodes = records.iter().map(|record| &record.name);
-        let node = HostNames::of(&[&reading]).node(name.as_str(), nodes, &*self.context.reporter);
+        // Programs take the name from the list of nodes.
+        if records.iter().any(|record| record.name == *name) {
+            return Ok(name.clone());
+        }
+        let node = HostNames::of(&[&reading]).node(name.as_str(), std::iter::empty())?;
         Ok(node.parse().unwrap_or_else(|_| name.clone()))
     }
 
