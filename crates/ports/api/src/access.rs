@@ -174,8 +174,14 @@ impl Endings {
     }
 }
 
-/// Whether a name is that of a person, or of a device or address of theirs: `alice`, `Alice-phone`, `alice@laptop`.
+/// Whether a name is that of a person, or an address of theirs: `Kim`, `kim@laptop`.
 pub fn is_name_of(person: &str, name: &str) -> bool {
-    let name = name.to_lowercase();
-    name.strip_prefix(&person.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '@']))
+    name.to_lowercase()
+        .strip_prefix(&person.to_lowercase())
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('@'))
+}
+
+/// Whether a name may be that of a person's device, but also that of another person: `kim-phone`, `kim-lee`.
+pub fn resembles_name_of(person: &str, name: &str) -> bool {
+    name.to_lowercase().strip_prefix(&person.to_lowercase()).is_some_and(|rest| rest.starts_with('-'))
 }

@@ -18,6 +18,7 @@ use muster_engine::endings;
 use muster_store::{ClusterRecord, NodeRecord};
 use muster_types::NodeName;
 
+use super::person::PersonRequest;
 use super::report::{AccessItem, AccessReport};
 
 pub(super) struct ClusterAccess {
@@ -146,14 +147,16 @@ impl ClusterAccess {
     }
 
     /// `is_meant` gets the name and the owner of each profile.
-    pub(super) fn add_profiles(
-        &mut self,
-        is_meant: impl Fn(&str, Option<&str>) -> bool,
-        report: &mut AccessReport,
-    ) -> Result<(), Failure> {
+    pub(super) fn add_profiles(&mut self, request: &PersonRequest, report: &mut AccessReport) -> Result<(), Failure> {
         let network = self.opened.providers.vpn().map(muster_engine::vpn::Vpn::read).transpose()?.flatten();
         let all = network.iter().flat_map(|network| &network.people);
-        for (name, profile) in all.filter(|(name, profile)| is_meant(name, profile.owner.as_deref())) {
+        for (name, profile) in all {
+            if request.doubts(name, profile.owner.as_deref()) {
+                report.add_doubtful("profile", name);
+            }
+            if !request.means(name, profile.owner.as_deref()) {
+                continue;
+            }
             let item = AccessItem::new("profile", name, &format!("for the VPN, as {}", profile.address));
             item.of(&self.opened.name).add_to(&mut report.items, &profile.hub);
             self.profiles.push(name.clone());

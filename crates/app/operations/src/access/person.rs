@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_api::OwnerLogin;
-use muster_api::access::{Credentials, Ending, Endings, KeySearch, is_name_of};
+use muster_api::access::{Credentials, Ending, Endings, KeySearch, is_name_of, resembles_name_of};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::installation::Installation;
@@ -30,6 +30,8 @@ pub struct PersonRequest {
     pub person: String,
     /// Names and fingerprints of items that are somebody else's, `account` and `login`.
     pub except: Vec<String>,
+    /// The names of further operators, profiles and certificates that are the person's.
+    pub also: Vec<String>,
     /// The fingerprints of further keys that are the person's.
     pub keys: Vec<String>,
     /// Also sessions of which no log says whose they are.
@@ -52,9 +54,15 @@ impl PersonRequest {
         self.except.iter().any(|other| other.eq_ignore_ascii_case(name))
     }
 
-    fn means(&self, name: &str, owner: Option<&str>) -> bool {
+    /// `owner`: the person for whom the item was made, if that is recorded.
+    pub(super) fn means(&self, name: &str, owner: Option<&str>) -> bool {
         let is_own = owner.map_or_else(|| is_name_of(&self.person, name), |it| it.eq_ignore_ascii_case(&self.person));
-        is_own && !self.excepts(name)
+        (is_own || self.also.iter().any(|other| other.eq_ignore_ascii_case(name))) && !self.excepts(name)
+    }
+
+    /// Whether only the user can say whose item this is.
+    pub(super) fn doubts(&self, name: &str, owner: Option<&str>) -> bool {
+        owner.is_none() && resembles_name_of(&self.person, name) && !self.means(name, None) && !self.excepts(name)
     }
 }
 
@@ -96,12 +104,12 @@ pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAc
     for cluster in &mut access.clusters {
         // The keys decide which sessions are the person's.
         cluster.ask(&access.credentials).await?;
-        cluster.add_profiles(|name, owner| request.means(name, owner), &mut access.report)?;
+        cluster.add_profiles(request, &mut access.report)?;
         cluster.add_findings(&access.credentials, &shared, request.all_sessions, &mut access.report);
         KeyFindings { cluster, owners: &access.owners, request, person: &access.credentials }
             .add_to(&mut access.report)?;
     }
-    let is_own_name = |name: &str| request.means(name, None);
+    let is_own_name = |name: &str| request.means(name, None) || request.doubts(name, None);
     holders::add_to(&mut access.report, &access.clusters, is_own_name, &access.credentials, context)?;
     Ok(access)
 }
@@ -116,6 +124,8 @@ impl PersonAccess {
                     format!("{article} {} for the controller, with the role {}", operator.shows(), operator.role);
                 self.report.items.push(AccessItem::new("operator", &operator.name, &detail));
                 self.credentials.operators.insert(operator.name);
+            } else if request.doubts(&operator.name, owner.or(operator.account())) {
+                self.report.add_doubtful("operator", &operator.name);
             }
         }
         Ok(())
@@ -140,10 +150,16 @@ impl PersonAccess {
                 self.report.remaining.push(AccessItem::new("ca", ca.name(), &detail));
             }
             let mut records = ca.records()?;
+            records.retain(|record| !matches!(record.kind, Kind::Host | Kind::SshHost));
+            for record in records.iter().filter(|record| ca.is_valid(record, Timestamp::now())) {
+                if request.doubts(&record.name, None) {
+                    self.report.add_doubtful("certificate", &record.name);
+                }
+            }
             records.retain(|record| {
                 let addresses = record.names.iter().filter(|_| record.kind == Kind::User);
                 let is_named = addresses.chain([&record.name]).any(|name| request.means(name, None));
-                is_named && !request.excepts(&record.name) && !matches!(record.kind, Kind::Host | Kind::SshHost)
+                is_named && !request.excepts(&record.name)
             });
             // A session outlasts its certificate.
             for record in records.iter().filter(|record| record.kind == Kind::SshUser) {
@@ -207,7 +223,7 @@ impl PersonAccess {
             || !credentials.keys.is_empty()
             || !credentials.certificates.is_empty()
             || owners.all().any(|(key, _)| concerns(key))
-            || request.except.iter().any(|other| is_name_of(name, other));
+            || request.except.iter().any(|other| is_name_of(name, other) || resembles_name_of(name, other));
         if is_known || !report.unreached.is_empty() {
             return Ok(());
         }
@@ -282,6 +298,7 @@ impl PersonAccess {
 /// Opens the accounts again, and lets configurations give the person keys. Everything else stays ended.
 pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Failure> {
     let (person, mut report) = (person.to_lowercase(), AccessReport::default());
+    let mut certificates = BTreeSet::new();
     for cluster in context.store()?.clusters().await? {
         if !learning::unasked(&cluster.name, context)?.is_empty() {
             Box::pin(learning::learn_endings(&context.open(Some(cluster.name.as_str())).await?, |_| true, context))
@@ -289,6 +306,7 @@ pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Fail
         }
         let Some(ending) = endings::read(&context.pki(&cluster.name))?.0.remove(&person) else { continue };
         record(&cluster.name, &ending.credentials, true, context)?;
+        certificates.extend(ending.credentials.certificates);
         let detail = "open again; `muster up` gives it what the file says, and its other keys are in /var/backups/muster/removed-keys";
         report.items.push(AccessItem::new("account", &person, detail).of(&cluster.name));
         let sending = async {
@@ -298,7 +316,7 @@ pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Fail
         report.add_unreached(&cluster.name, Box::pin(sending).await);
     }
     for mut ca in authorities(context).all()? {
-        if ca.allow_names(|name| is_name_of(&person, name))? {
+        if ca.allow_names(|name| is_name_of(&person, name) || certificates.contains(name))? {
             let detail = "issues certificates for SSH again; any that the restore has lost are valid again";
             report.items.push(AccessItem::new("ca", ca.name(), detail));
             report.unreached.extend(distribute(&ca, &[Occasion::Command], context).await?);

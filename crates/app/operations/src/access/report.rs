@@ -27,6 +27,8 @@ pub struct AccessReport {
     pub unreached: Vec<OutdatedNode>,
     /// Restored CAs, which may have issued certificates to the person that are still valid.
     pub restored_cas: Vec<String>,
+    /// The names of items that still give access, because they may be the person's or somebody else's.
+    pub doubtful: Vec<String>,
     /// That of the controller's new CA.
     pub fingerprint: Option<String>,
 }
@@ -86,6 +88,7 @@ impl Default for AccessReport {
             holders: Vec::new(),
             unreached,
             restored_cas: Vec::new(),
+            doubtful: Vec::new(),
             fingerprint: None,
         }
     }
@@ -95,6 +98,14 @@ impl AccessReport {
     /// Whether the person has held the state.
     pub fn names_holder(&self) -> bool {
         self.remaining.iter().any(|item| item.kind == "state")
+    }
+
+    /// Leaves an item to the user whose name only begins with that of the person.
+    pub(super) fn add_doubtful(&mut self, kind: &'static str, name: &str) {
+        let detail =
+            format!("may be another person's; `--also {name}` ends it, and `--except {name}` accepts that it stays");
+        self.remaining.push(AccessItem::new(kind, name, &detail));
+        self.doubtful.push(name.to_owned());
     }
 
     /// Adds the nodes of a cluster with their reasons, or the failure that concerns all of them.
@@ -115,7 +126,8 @@ impl AccessReport {
 
 impl HasStatus for AccessReport {
     fn status(&self) -> ExitStatus {
-        if self.unreached.is_empty() && (self.restored_cas.is_empty() || !self.is_applied) {
+        let is_decided = self.restored_cas.is_empty() && self.doubtful.is_empty();
+        if self.unreached.is_empty() && (is_decided || !self.is_applied) {
             ExitStatus::DONE
         } else {
             ExitStatus::PARTLY

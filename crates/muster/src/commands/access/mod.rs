@@ -64,6 +64,9 @@ struct Person {
     /// Leave out the item with this name or fingerprint, or the `account` or `login`; can be repeated
     #[arg(long, value_name = "NAME")]
     except: Vec<String>,
+    /// Count the operator, profile or certificate with this name as the person's; can be repeated
+    #[arg(long, value_name = "NAME")]
+    also: Vec<String>,
     /// Count the SSH key with this fingerprint as the person's, in all accounts; can be repeated
     #[arg(long = "key", value_name = "FINGERPRINT", value_parser = fingerprint)]
     keys: Vec<String>,
@@ -111,8 +114,8 @@ fn fingerprint(text: &str) -> Result<String, String> {
 }
 
 impl From<Person> for PersonRequest {
-    fn from(Person { name, except, keys, all_sessions }: Person) -> Self {
-        Self { person: name, except, keys, all_sessions }
+    fn from(Person { name, except, also, keys, all_sessions }: Person) -> Self {
+        Self { person: name, except, also, keys, all_sessions }
     }
 }
 
@@ -169,6 +172,10 @@ async fn end(request: &PersonRequest, context: &CommandContext) -> Result<Access
     if !report.items.is_empty() {
         let place = if report.unreached.is_empty() { "" } else { " on the nodes that were reached" };
         context.reporter.detail(&format!("This access of {} has ended{place}.", request.person));
+    }
+    if !report.doubtful.is_empty() {
+        let message = format!("still valid, since they may be another person's: {}", report.doubtful.join(", "));
+        context.reporter.problem(&message, "run the command again with `--also NAME` or `--except NAME` for each");
     }
     if report.names_holder() {
         let name = &request.person;

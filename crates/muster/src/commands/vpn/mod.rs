@@ -25,7 +25,7 @@ use crate::declaration::{Declaration, Execution, Input, Route, Run, Section, no_
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster vpn status\n  \
                         muster vpn invite field-1                 print the command for a machine behind NAT\n  \
-                        muster vpn peer add alice > alice.conf\n  muster vpn peer add alice-phone --qr\n  \
+                        muster vpn peer add alice > alice.conf\n  muster vpn peer add alice-phone --person alice --qr\n  \
                         muster vpn peer rm alice")]
 pub(crate) struct Args {
     #[command(subcommand)]

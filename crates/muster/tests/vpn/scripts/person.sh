@@ -13,11 +13,13 @@ muster up --yes
 on '*' 'usermod -p "*" alice; usermod -p "*" bob; echo work >/home/alice/results'
 cut -d ' ' -f 1,2 alice.pub bob.pub | at hub1 'mkdir -p /root/.ssh; cat >/root/.ssh/authorized_keys'
 muster ca sign lab signed.pub --user alice --account root >signed-cert.pub
-muster vpn peer add alice-phone >profile
+muster vpn peer add alice-phone --person alice >profile
 muster vpn peer add alicent
 connect a3 profile
 token=$(new_token deploy --person alice)
 others=$(new_token bob)
+namesake=$(new_token alice-lee)
+device=$(new_token alice-tablet)
 muster state backup monday
 
 eventually '1 received' ping_from a3 "$HUB"
@@ -32,12 +34,13 @@ log_session hub1 alice
 muster access show alice --json >report
 expect '^account certificate key operator profile session$' jq -r '[.items[].kind] | unique | join(" ")' report
 expect "\"$PWD/cluster.yaml:5" jq '.remaining[] | select(.kind == "line")' report
+expect '^alice-lee alice-tablet$' jq -r '.doubtful | join(" ")' report
 refused --yes muster access end alice
 refused 'account of the system' muster access end root --yes
 log_in alice alice hub1
 
 ip link set hub2-eth0 down
-refused 'lab:late-1' muster access end alice --yes
+refused 'lab:late-1' muster access end alice --yes --also alice-tablet
 has_ended() {
     refused . log_in alice alice hub1
     refused denied log_in alice root hub1
@@ -58,7 +61,7 @@ at hub1 "pkill -xf 'sleep 903'"
 ip link set hub2-eth0 up
 eventually '1 received' ping_from hub2 "$HUB"
 new_computer
-expect 'since the backup: bob$' muster state restore monday
+expect 'since the backup: alice-lee, bob$' muster state restore monday
 sed -i 's/name: alice,/name: alice, shell: \/bin\/sh,/' cluster.yaml
 muster up --yes
 muster plan --detailed-exitcode
@@ -67,10 +70,13 @@ refused . log_in alice alice hub2
 (
     serve
     expect 401 status_with "$token"
+    expect 401 status_with "$device"
     expect 200 status_with "$others"
+    expect 200 status_with "$namesake"
 )
 refused 'ca rotate' muster access end alice --yes
-muster access end alice --yes --json --except lab
+refused 'may be another person' muster access end alice --yes --except lab
+muster access end alice --yes --json --except lab --except alice-lee
 
 at hub1 'grep -A 1 /root/.ssh /var/backups/muster/removed-keys' | grep -F "$(cut -d ' ' -f 2 alice.pub)"
 muster access allow alice --json
