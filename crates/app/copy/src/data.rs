@@ -28,6 +28,11 @@ pub async fn entries_of(
 
 /// `None` if the user has declined.
 pub async fn remove(place: &StoragePath, is_recursive: bool, context: &Context) -> Result<Option<Vec<Entry>>, Failure> {
+    if place.location.ends_with_dots() && !place.is_flat() {
+        let message =
+            format!("{} does not end with the name of a file or folder, so nothing was removed", place.location);
+        return Err(Failure::usage(message, "name what you want to remove, without `.` or `..` at the end"));
+    }
     // In an object store, an empty object may mark the folder of its name.
     let own = place.stat_link().await.map_err(failure)?;
     let top = async { if is_recursive && place.is_flat() { place.stat().await } else { Ok(own.clone()) } };

@@ -167,6 +167,11 @@ impl Location {
         }
     }
 
+    /// Whether it was written with `.` or `..` as its last part.
+    pub fn ends_with_dots(&self) -> bool {
+        [&self.text, &self.path].iter().any(|text| matches!(text.rsplit('/').next(), Some("." | "..")))
+    }
+
     /// The last part of the path; empty for the root of a system.
     pub fn name(&self) -> &str {
         self.path.rsplit('/').next().filter(|name| ![".", ".."].contains(name)).unwrap_or_default()

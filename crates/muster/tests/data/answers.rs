@@ -65,7 +65,9 @@ fn sftp_may_omit_all_attributes() {
 fn a_refused_rename_and_a_removed_link_lose_nothing() {
     Lab::new().with_ssh(&openssh("-P posix-rename,rename")).script(
         "mkdir real; echo old >real/file; echo newer >file; ln -s real link
-        exits 1 muster copy file sftp://h$PWD/real/; muster data rm -r --yes sftp://h$PWD/link
+        exits 1 muster copy file sftp://h$PWD/real/
+        for place in real/.. real/. sftp://h$PWD/real/../; do exits 64 muster data rm -r --yes $place; done
+        muster data rm -r --yes sftp://h$PWD/link
         same 'file old' \"$(ls -A real) $(cat real/file)\"; test ! -L link",
     );
 }
