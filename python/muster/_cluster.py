@@ -1,7 +1,6 @@
 """The operations on one cluster."""
 
 import os
-import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -182,8 +181,12 @@ class Cluster:
         cwd: str | None = None,
         parallel: int | None = None,
         check: bool = False,
+        truncate: bool = False,
     ) -> list[ExecResult]:
-        """Returns the result of each node. With `check`, raises CommandFailed unless all have succeeded."""
+        """Returns the result of each node. With `check`, raises CommandFailed unless all have succeeded.
+
+        Raises Error if a node has printed more than 1 MiB, unless `truncate` accepts the first MiB.
+        """
         limit = None if timeout is None else f"{round(timeout * 1000)}ms"
         request = {"nodes": nodes, "command": words(command), "input": input, "timeout": limit}
         try:
@@ -193,8 +196,10 @@ class Cluster:
                 raise
             result = error.result
         results = [ExecResult.of(raw) for raw in result["exec"]["nodes"]]
-        if truncated := ", ".join(one.node for one in results if one.truncated):
-            warnings.warn(f"only the first MiB of the output of {truncated} was kept", RuntimeWarning, stacklevel=2)
+        truncated = ", ".join(one.node for one in results if one.truncated)
+        if truncated and not truncate:
+            message = f"the command has run, but its output on {truncated} is longer than 1 MiB"
+            raise Error("failed", message, "write it to a file and use `download`, or pass `truncate=True`")
         return results
 
     def upload(self, source: StrPath, nodes: str, target: str, **options: Unpack[CopyOptions]) -> Json:

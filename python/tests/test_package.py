@@ -211,8 +211,10 @@ def test_a_cluster_is_operated(is_remote, request, monkeypatch):
         Path("site/empty").mkdir()
         cluster.upload("site", "@web", "/srv/")
         assert cluster.exec("web-1", "cd /srv/site; test -d empty && readlink outside")[0].stdout == "../web.yaml\n"
-        with pytest.warns(RuntimeWarning, match="output of web-1"):
-            assert cluster.exec("web-1", "head -c 1100000 /dev/zero | tr -c a a", check=True)[0].truncated
+        large = "head -c 1100000 /dev/zero | tr -c a a"
+        with pytest.raises(muster.Error, match="output on web-1 is longer"):
+            cluster.exec("web-1", large)
+        assert cluster.exec("web-1", large, truncate=True)[0].truncated
         cluster.download("@web", "/srv/site", "back")
         assert Path("back/web-2/site/ü b/data").read_bytes() == bytes(range(256))
 
