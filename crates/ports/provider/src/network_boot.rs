@@ -84,6 +84,8 @@ pub enum BootChangeKind {
     Bmc,
     /// Another certificate of its BMC is accepted.
     Certificate,
+    /// A new machine may be enrolled although only its MAC address identifies it.
+    Unverified,
     /// A boot service is started, or gets what it lacks.
     Service,
 }

@@ -127,6 +127,9 @@ impl<'a> Listed<'a> {
         }
         if self.wanted.is_new {
             entries.changes.push((BootChangeKind::Settings, name.clone(), self.description()));
+            entries
+                .changes
+                .extend(self.enrolment_risk().map(|reason| (BootChangeKind::Unverified, name.clone(), reason)));
         }
         // A protected machine stays as it is until it may be replaced.
         let is_other_mode = self.own().is_some_and(|record| record.mode != self.definition.mode);
@@ -152,6 +155,19 @@ impl<'a> Listed<'a> {
         }
         entries.changes.extend(self.plan_settings().map(|(kind, reason)| (kind, name, reason)));
         Ok(entries)
+    }
+
+    /// Why another machine could be enrolled in the place of this one, and get its secrets.
+    fn enrolment_risk(&self) -> Option<String> {
+        let Definition { mode, boot, .. } = &self.definition;
+        let risk = "only its MAC address identifies it, which any machine on the boot network can claim";
+        match mode {
+            Mode::Installer => Some(format!("with an installer, {risk}")),
+            Mode::Disk | Mode::Diskless if boot.verify_console => None,
+            Mode::Disk | Mode::Diskless => {
+                Some(format!("unless its BMC shows its console, {risk}; `verify_console: true` refuses that"))
+            }
+        }
     }
 
     /// Its entry, as it was read from the file or a table.

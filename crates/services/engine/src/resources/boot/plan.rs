@@ -69,6 +69,7 @@ fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange
             (ResourceVerb::Update, ResourceKind::Host, Risk::NONE)
         }
         BootChangeKind::Certificate => (ResourceVerb::Update, ResourceKind::Certificate, Risk::OPENS_ACCESS),
+        BootChangeKind::Unverified => (ResourceVerb::Add, ResourceKind::Certificate, Risk::OPENS_ACCESS),
         BootChangeKind::Service => (ResourceVerb::Add, ResourceKind::Network, Risk::NONE),
     };
     let change = ResourceChange::new(verb, resource, name, reason).with_risk(risk);
