@@ -86,7 +86,8 @@ fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() 
     let before = sandbox.traces();
     sandbox.write("nodes/node_definitions.yaml", WORKER);
     let file = sandbox.write("infra.yaml", MOVES);
-    up(&sandbox, &file);
+    let first_run = sandbox.muster(&["up", "--provider", "local", file.to_str().unwrap()]).exits(3);
+    assert!(first_run.stderr.contains("the nodes are ready, but"), "{first_run}");
     let status = || sandbox.muster(&["status", "--json"]).success().json();
     let address = |of: &Value, name: &str| node(of, name)["addresses"][0].as_str().unwrap().to_owned();
     let worker = |path: &str| read(&sandbox, "moves", "worker-1", path);

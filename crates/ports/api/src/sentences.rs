@@ -5,6 +5,17 @@ use std::fmt::Display;
 use crate::Frame;
 
 const CHANGED_BY_COMMAND: &str = ": a command has changed ";
+const CONTINUED: &str = "; the configuration continued";
+
+/// The warning of an agent about a command that has failed under `keep_going`.
+pub fn continued_after(step: impl Display, failure: &str, last_line: Option<String>) -> String {
+    format!("{step} {failure}{CONTINUED}{}", last_line.map(|line| format!(": {line}")).unwrap_or_default())
+}
+
+/// Returns what has failed if a warning is [`continued_after`] a command.
+pub fn failure_before_continuing(warning: &str) -> Option<&str> {
+    Some(warning.split_once(CONTINUED)?.0)
+}
 
 /// The warning of an agent about a step whose result a later command has changed.
 pub fn changed_by_command(step: impl Display) -> String {

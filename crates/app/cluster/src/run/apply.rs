@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::str::FromStr;
 use std::time::Duration;
 
+use muster_api::sentences::failure_before_continuing;
 use muster_app::durations::{SHOWN_MIN, UsualDurations};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -162,6 +163,7 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     let status = finished.status();
     let status = interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status);
     let mut end = RunEnd { applied_version: finished.version, ..RunEnd::new(finished.outcome, status) };
+    end.failure = end.failure.or_else(|| failed_commands(&end.outcome.warnings));
     context.reporter.report(Report::RunEnded { end: &end, operation: None });
     if let Err(failure) = report_expiry(opened, context).await {
         context.reporter.report(Report::Failed(&failure));
@@ -172,6 +174,17 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
         ready.engine.release().await?;
     }
     Ok(Some(end))
+}
+
+/// Nodes with `keep_going` become ready after a failed command, but their run is no complete success.
+fn failed_commands(warnings: &[String]) -> Option<Failure> {
+    let mut failures = warnings.iter().filter_map(|warning| failure_before_continuing(warning));
+    let first = failures.next()?;
+    let message = match failures.count() {
+        0 => format!("the nodes are ready, but {first}"),
+        more => format!("the nodes are ready, but {} commands have failed; the first is {first}", more + 1),
+    };
+    Some(Failure::new(message, "correct the command, or end it with `|| true` if it may fail", ExitStatus::PARTLY))
 }
 
 /// Shows the plan, and asks the questions of the guards. Returns `None` if the user declines.
@@ -200,6 +213,9 @@ async fn review<'a>(
         let Refusal::Unanswered(question) = refused.refusal else {
             return Err(explain(engine, &proposal, refused.refusal).await);
         };
+        if consent.yes {
+            return Err(Refusal::Unanswered(question).into());
+        }
         if !context.ask(&Question::new(question.kind(), question.text()).about([&proposal.opened.name]))? {
             return Ok(None);
         }

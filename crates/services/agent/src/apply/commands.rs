@@ -333,8 +333,7 @@ self.fail(commands.end, 0, None, format!("its folder or variables come from {ear
     fn warn_failed(&self, index: usize, failed: &str) {
         let id = &self.document.steps[index].id;
         let said = self.shared.logs.tail(id.as_str(), 1).unwrap_or_default().pop();
-        let said = said.map(|line| format!(": {line}")).unwrap_or_default();
-        self.run.warn(format!("{id} {failed}; the configuration continued{said}"));
+        self.run.warn(muster_api::sentences::continued_after(id, failed, said));
     }
 
     /// Handles the end of the shell: at the end of the script, or by `exit`, `set -e` or a signal.

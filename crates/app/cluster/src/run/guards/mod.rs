@@ -97,7 +97,7 @@ pub(crate) struct Findings<'a> {
 /// What the caller has agreed to, besides the nodes that the engine's policy names. The default agrees to nothing.
 #[derive(Debug, Default)]
 pub struct Consent {
-    /// The answer to all questions is yes.
+    /// The answer to all questions is yes. It undoes a colleague's version only together with a reviewed plan.
     pub yes: bool,
     /// The questions that the user has answered with yes.
     pub answered: Vec<Question>,
@@ -155,6 +155,12 @@ impl Purpose {
 impl Consent {
     pub fn yes() -> Self {
         Self { yes: true, ..Self::default() }
+    }
+
+    fn answers(&self, question: &Question) -> bool {
+        // Whoever wrote `--yes` into a script could not know of the newer version.
+        let is_foreseen = *question != Question::Undo || self.reviewed_hash.is_some();
+        self.yes && is_foreseen || self.answered.contains(question)
     }
 
     fn names(&self, node: &NodeName, policy: &Policy) -> bool {
@@ -313,7 +319,7 @@ fn confirmation(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
         questions.push(Question::Removal);
     }
 
-    let open = questions.into_iter().find(|question| !consent.yes && !consent.answered.contains(question));
+    let open = questions.into_iter().find(|question| !consent.answers(question));
     open.map_or(Ok(()), |question| Err(Refusal::Unanswered(question)))
 }
 
@@ -363,6 +369,11 @@ impl From<Refusal> for Failure {
                 Self::usage("no majority of the voters would be left", "`muster node stop` appoints other voters first")
                     .because(ErrorCode::NoMajority)
             }
+            Refusal::Unanswered(Question::Undo) => Self::usage(
+                "`--yes` does not undo the newer version of another author, so nothing was changed",
+                "update your files; to undo that version, leave out `--yes`, or give the hash of `muster plan` as `--expect-plan`",
+            )
+            .because(ErrorCode::ConfirmationRequired),
             Refusal::Unanswered(question) => {
                 Self::usage(format!("this needs confirmation: {}", question.text()), "add `--yes`")
                     .because(ErrorCode::ConfirmationRequired)

@@ -75,6 +75,7 @@ const TABLE: &[Row] = &[
     Row(".... .. .. .. x. .... ...", "Unanswered", |case| case.removing(1).saved().without_yes()),
     Row("xxxx .. .. .. x. .... ...", "Unanswered",
         |case| case.with(|it| it.findings.confirms_undo = true).without_yes()),
+    Row("xxxx .. .. .. .. .... ...", "Unanswered", |case| case.with(|it| it.findings.confirms_undo = true)),
     Row("xxxx xx xx xx xx xxxx xxx", "Unanswered", |case| case.asking().without_yes()),
     Row("xxxx xx xx xx xx xxxx ???", "NewerOwner", |case| case.asking().without_yes().taken_over()),
     Row(".... .. .. .. .. .... ...", "", |case| case.asking()),
