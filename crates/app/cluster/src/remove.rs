@@ -5,6 +5,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::backups::stores_backups;
 use muster_provider::Tags;
+use muster_store::NodeRecord;
 use muster_types::ClusterName;
 
 use crate::context::Context;
@@ -13,15 +14,19 @@ use crate::migrations::cleanup;
 use crate::open::{Opened, holder};
 use crate::state::files::remove_folder;
 
-pub(crate) const BACKUPS_REMEDY: &str =
-    "copy them to another place, or do without them, and remove the cluster with `muster down --delete-backups`";
 const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
 
-/// Fails if the removal of the cluster would delete a machine that stores backups of data.
-pub async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
+/// The nodes whose machines the removal of the cluster deletes with their disks.
+pub async fn deleted_nodes(opened: &Opened) -> Result<Vec<NodeRecord>, Failure> {
     let mut records = opened.nodes().await?;
     records.retain(|record| record.machine.as_ref().is_some_and(|it| !opened.providers.of(it).keeps_machines()));
+    Ok(records)
+}
+
+/// Fails if the removal of the cluster would delete a machine that stores backups of data.
+pub async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
+    let records = deleted_nodes(opened).await?;
     let holders = stores_backups(&*opened.store, &opened.name, records.iter().map(|record| &record.name))?;
     if holders.is_empty() {
         return Ok(());
@@ -29,7 +34,9 @@ pub async fn require_no_backups(opened: &Opened) -> Result<(), Failure> {
 
     let names = muster_types::fold_names(holders.iter().map(|node| node.as_str()));
     let message = format!("backups of data would be deleted with {names}");
-    Err(Failure::new(message, BACKUPS_REMEDY, ExitStatus::FAILED).because(ErrorCode::StoresBackups))
+    let hint =
+        "copy them to another place, or do without them, and remove the cluster with `muster down --delete-backups`";
+    Err(Failure::new(message, hint, ExitStatus::FAILED).because(ErrorCode::StoresBackups))
 }
 
 /// Forgets a cluster that could not be removed, and returns what may remain of it. Calls no provider.

@@ -130,7 +130,7 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
 }
 
 #[test]
-fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
+fn expiry_and_firewall_follow_the_file_and_an_expired_machine_stops_by_itself() {
     const TAG: &str = "muster.expires";
     let user = User::with_image();
     user.file("expires: 1h\ngroups: { web:, xen: }");
@@ -139,7 +139,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     user.muster("extend 2h").success();
     assert!(user.instance("web-1").tags[TAG] > first.tags[TAG]);
     user.muster("extend --forever").success();
-    assert!(!user.instance("web-1").tags.contains_key(TAG) && user.instance("web-1").get("shutdown") == "stop");
+    assert!(!user.instance("web-1").tags.contains_key(TAG));
     user.file("expires: 1h\nec2: { allow_from: 10.91.0.1/24 }\ngroups: { web:, xen: }");
     user.muster("up --yes").success();
     let rules: String = user.cloud.model().resources.iter().flat_map(|found| found.rules.clone()).collect();
@@ -150,7 +150,8 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     assert_lines(&user.muster("up --yes"), "FAILED image");
     assert_eq!(user.muster("status --json").json()["nodes"][0]["addresses"][1], first.get("ipAddress"));
 
-    // Old types such as t2 have other DMI data.
+    // Old types such as t2 have other DMI data, and some images lack curl.
+    user.muster("exec xen-1 -- rm /usr/bin/curl").success();
     let xen = user.instance("xen-1").id;
     for (name, text) in [("sys_vendor", "Xen\n"), ("bios_version", "4.11.amazon\n")] {
         fs_err::write(user.cloud.machines().root(&xen).join("sys/class/dmi/id").join(name), text).unwrap();
@@ -160,7 +161,9 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
         user.cloud.model().find(&id).unwrap().tags.insert(TAG.to_owned(), "2020-01-01T00:00:00Z".to_owned()).unwrap();
         user.cloud.model().change("RebootInstances", &id).unwrap();
     }
-    wait_for("the machines to end", PATIENCE, || (user.cloud.model().instances().count() == 0).then_some(()));
+    wait_for("the machines to stop", PATIENCE, || {
+        ["web-1", "xen-1"].iter().all(|node| user.instance(node).get("instanceState/name") == "stopped").then_some(())
+    });
     user.muster("down --yes").success();
     user.assert_nothing_left();
 }

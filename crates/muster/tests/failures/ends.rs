@@ -21,6 +21,7 @@ fn wait_for_the_end(sandbox: &Sandbox, before: &Traces) {
 scenarios! {
     "ends.scenarios.md":
     a_plan_gives_the_whole_lifetime,
+    an_expiry_stops_a_cluster_with_protected_data,
 }
 
 /// Another container with the same state folder cannot see that the process has ended.

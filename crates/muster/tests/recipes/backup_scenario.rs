@@ -54,18 +54,12 @@ fn a_machine_with_backups_is_deleted_only_on_request() {
     assert!(sandbox.muster(&["down", "--dry-run"]).success().stdout.contains("node://store-1/srv/backups/lab/wiki"));
 
     sandbox.write("cluster.yaml", &format!("{file}expires: 20s\n"));
-    let output = sandbox.muster(&["up", "--yes"]).success();
-    assert!(output.stderr.contains("the expiry cannot be carried out: backups of data"), "{output}");
-    let is_refused = |it: &serde_json::Value| it["kind"] == "expiry" && it["state"] == "failed";
-    let condition = wait_for("the expiry", PATIENCE, || {
-        sandbox.muster(&["status", "--json"]).json()["conditions"].as_array()?.iter().find(|it| is_refused(it)).cloned()
+    sandbox.muster(&["up", "--yes"]).success();
+    wait_for("the expiry", PATIENCE, || {
+        sandbox.muster(&["status"]).to_string().contains("was stopped because it has protected data").then_some(())
     });
-    assert!(condition["remedy"].as_str().unwrap().contains("--delete-backups"), "{condition}");
-    // The process looks at all clusters in one pass, so it has also tried this one when a later expiry is done.
-    sandbox.write("other.yaml", "cluster: other\nexpires: 5s\ngroups: { spare: {} }\n");
-    sandbox.muster(&["up", "other.yaml", "--yes"]);
-    let count = || sandbox.muster(&["ls", "--json"]).json()["clusters"].as_array().map(Vec::len);
-    wait_for("the later expiry", PATIENCE, || count().filter(|count| *count < 2));
+    sandbox.muster(&["extend", "--forever"]).success();
+    sandbox.muster(&["start"]).success();
     sandbox.muster(&["exec", "store-1", "--", "test", "-e", "/srv/backups/lab/wiki/config"]).success();
     sandbox.muster(&["down", "--yes", "--delete-backups"]).success();
 }

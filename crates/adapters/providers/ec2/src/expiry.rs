@@ -1,8 +1,9 @@
-//! Makes instances terminate themselves when their cluster has expired.
+//! Makes instances stop themselves when their cluster has expired. Only the owner deletes their disks.
 //!
 //! The time is a tag, which each instance reads from its metadata. So one call extends all of them, also stopped ones.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use muster_cloud::Listing;
 use muster_provider::{Machine, MachineState};
@@ -22,21 +23,34 @@ pub(crate) const SCRIPT: &str = include_str!("expiry.sh");
 const GRACE: SignedDuration = SignedDuration::from_mins(5);
 /// The tag that all instances have; no note if they have none.
 const NOTE: &str = "expires";
+/// Marks that no instance is terminated when it powers itself off.
+const KEEPS_DISKS_NOTE: &str = "keeps-disks";
 const IDS_MAX: usize = 500;
 
 pub(crate) struct Expiry {
     region: Arc<Region>,
     tag: Mutex<Option<String>>,
+    is_temporary: AtomicBool,
 }
 
 impl Expiry {
     pub(crate) fn new(region: Arc<Region>) -> Self {
-        Self { region, tag: Mutex::default() }
+        Self { region, tag: Mutex::default(), is_temporary: AtomicBool::new(false) }
+    }
+
+    /// From now on, new instances are terminated when they power themselves off. For those that build an image.
+    pub(crate) fn make_temporary(&self) {
+        self.is_temporary.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.is_temporary.load(Ordering::Relaxed)
     }
 
     pub(crate) fn for_new_machine(&self) -> Result<Option<String>> {
         let tag = self.tag.lock().clone();
         if let (Some(tag), None) = (&tag, self.region.notes.get(NOTE)) {
+            self.region.notes.mark(KEEPS_DISKS_NOTE)?;
             self.region.notes.set(NOTE, tag)?;
         }
         Ok(tag)
@@ -50,19 +64,22 @@ impl Expiry {
         let is_set = |machine: &Machine| {
             machine.state == MachineState::Removing || machine.tags.get(EXPIRES_TAG) == tag.as_ref()
         };
-        if (notes.get(NOTE) == tag && listing.all().iter().all(|found| is_set(&found.machine)))
-            || !self.region.is_used()?
-        {
+        let keeps_disks = notes.get(KEEPS_DISKS_NOTE).is_some();
+        let is_noted = notes.get(NOTE) == tag && (keeps_disks || tag.is_none());
+        if (is_noted && listing.all().iter().all(|found| is_set(&found.machine))) || !self.region.is_used()? {
             return Ok(());
         }
         notes.set(NOTE, "changing")?;
         let mut machines: Vec<Machine> = listing.fresh().await?.into_iter().map(|found| found.machine).collect();
         machines.retain(|machine| machine.state != MachineState::Removing);
         for machine in &machines {
-            if machine.tags.contains_key(EXPIRES_TAG) != tag.is_some() {
-                self.switch(machine, tag.is_some()).await?;
+            match (machine.tags.contains_key(EXPIRES_TAG), &tag) {
+                (true, _) if !keeps_disks => self.keep_disk(machine).await?,
+                (false, Some(_)) => self.show_tags(machine).await?,
+                _ => {}
             }
         }
+        notes.mark(KEEPS_DISKS_NOTE)?;
         for some in machines.chunks(IDS_MAX) {
             let ids: Vec<&str> = some.iter().map(|machine| machine.id.as_str()).collect();
             let query = match &tag {
@@ -80,21 +97,17 @@ impl Expiry {
         Ok(())
     }
 
-    /// Without an expiry, `poweroff` on a machine must keep its disk.
-    async fn switch(&self, machine: &Machine, expires: bool) -> Result<()> {
-        let about = |action| Query::new(action).with("InstanceId", &machine.id);
-        if expires {
-            self.region
-                .api
-                .call(&about("ModifyInstanceMetadataOptions").with("InstanceMetadataTags", "enabled"))
-                .await?;
-        }
+    async fn show_tags(&self, machine: &Machine) -> Result<()> {
+        let query = Query::new("ModifyInstanceMetadataOptions").with("InstanceId", &machine.id);
+        self.region.api.call(&query.with("InstanceMetadataTags", "enabled")).await?;
+        Ok(())
+    }
+
+    /// An instance that got its expiry from another state may be set to terminate. A spot instance cannot be changed.
+    async fn keep_disk(&self, machine: &Machine) -> Result<()> {
         if !machine.tags.contains_key(SPOT_TAG) {
-            let behaviour = if expires { "terminate" } else { "stop" };
-            self.region
-                .api
-                .call(&about("ModifyInstanceAttribute").with("InstanceInitiatedShutdownBehavior.Value", behaviour))
-                .await?;
+            let query = Query::new("ModifyInstanceAttribute").with("InstanceId", &machine.id);
+            self.region.api.call(&query.with("InstanceInitiatedShutdownBehavior.Value", "stop")).await?;
         }
         Ok(())
     }

@@ -9,10 +9,20 @@ if [ "${1:-}" != watch ]; then
     exit 0
 fi
 service=${AWS_EC2_METADATA_SERVICE_ENDPOINT:-http://169.254.169.254}/latest
-ask() { curl -fs --noproxy '*' --max-time 5 "$@"; }
+# ask METHOD PATH reads a header from its input, so that no list of processes shows the token.
+if command -v curl >/dev/null; then
+    ask() { curl -fs --noproxy '*' --max-time 5 -X "$1" -H @- "$service/$2"; }
+else
+    # An image without curl has Python, since cloud-init needs it.
+    ask() {
+        no_proxy='*' python3 -c 'import sys, urllib.request as web
+request = web.Request(sys.argv[2], headers=dict([input().split(": ")]), method=sys.argv[1])
+print(web.urlopen(request, timeout=5).read().decode())' "$1" "$service/$2" 2>/dev/null
+    }
+fi
 while :; do
-    token=$(ask -X PUT -H 'X-aws-ec2-metadata-token-ttl-seconds: 10' "$service/api/token")
-    end=$(echo "X-aws-ec2-metadata-token: $token" | ask -H @- "$service/meta-data/tags/instance/muster.expires")
+    token=$(echo 'X-aws-ec2-metadata-token-ttl-seconds: 10' | ask PUT api/token)
+    end=$(echo "X-aws-ec2-metadata-token: $token" | ask GET meta-data/tags/instance/muster.expires)
     if [ -n "$end" ] && end=$(date -d "$end" +%s) && [ "$(date +%s)" -ge "$end" ]; then poweroff; fi
     sleep 60
 done

@@ -32,6 +32,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) subnet: &'a Xml,
     pub(crate) groups: Vec<String>,
     pub(crate) tags: Tags,
+    /// Whether the instance is terminated when it powers itself off.
+    pub(crate) is_temporary: bool,
 }
 
 impl Ec2Provider {
@@ -54,7 +56,8 @@ impl Ec2Provider {
             let mut groups: Vec<String> = own.iter().map(|group| group.text("groupId").to_owned()).collect();
             groups.extend(self.firewall.groups(settings, subnet.text("vpcId")).await?);
             let tags = self.tags_for(request, settings, image)?;
-            let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags };
+            let is_temporary = self.expiry.is_temporary();
+            let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags, is_temporary };
             notes.mark(&unseen_note)?;
             match self.run(launch.query().with("UserData", &user_data), &format!("{token}-{attempt}")).await {
                 Ok(Some(instance)) => {
@@ -180,9 +183,10 @@ impl Launch<'_> {
                 query.with("MetadataOptions.HttpTokens", "required").with("MetadataOptions.HttpPutResponseHopLimit", 2);
         }
         if tags.contains_key(EXPIRES_TAG) {
-            query = query
-                .with("MetadataOptions.InstanceMetadataTags", "enabled")
-                .with("InstanceInitiatedShutdownBehavior", "terminate");
+            query = query.with("MetadataOptions.InstanceMetadataTags", "enabled");
+        }
+        if self.is_temporary {
+            query = query.with("InstanceInitiatedShutdownBehavior", "terminate");
         }
         if is_burstable(self.instance_type) {
             query = query.with_some("CreditSpecification.CpuCredits", settings.cpu_credits);

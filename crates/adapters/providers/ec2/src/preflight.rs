@@ -156,7 +156,7 @@ impl Ec2Provider {
         let mut tags: Tags = self.region.tags().into_iter().chain(settings.tags.clone()).collect();
         tags.extend(self.region.encrypts(settings).then(|| (ENCRYPTED_TAG.to_owned(), "true".to_owned())));
         let image = &image.filter(|_| kind.architecture == architecture)?;
-        let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags };
+        let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags, is_temporary: false };
         Some([launch.query(), self.firewall.creation(subnet.text("vpcId"), "muster-check")])
     }
 

@@ -1,13 +1,11 @@
-//! Records whether an expiry can be carried out, and reports it. It never deletes backups of data.
+//! Records whether an expiry can be carried out, and reports it.
 //!
 //! The process that removes expired clusters lacks the credentials in a user's variables. So it lists the machines itself as soon
 //! as an expiry is set, and stores the result, as it does for a removal that has failed.
 
 use std::time::Duration;
 
-use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
-use muster_engine::backups::has_repositories;
 use muster_provider::Tags;
 use muster_stdx::Backoff;
 use muster_store::{ClusterRecord, Expiry};
@@ -16,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::open::Opened;
-use crate::remove::{BACKUPS_REMEDY, require_no_backups};
 use crate::state::rollback;
 
 /// What the user can do about most problems.
@@ -33,9 +30,17 @@ struct Check {
     /// The expiry at the time of the check.
     expiry: Option<Expiry>,
     problem: Option<String>,
-    /// Whether the problem is that the removal would delete backups.
+    /// Whether this expiry has stopped the cluster instead of removing it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_backups: bool,
+    has_stopped: bool,
+}
+
+/// What the process has done about an expiry.
+pub(super) enum Attempt {
+    /// It looks at the cluster again after this time.
+    Again(Duration),
+    /// The cluster has protected data, and none of its machines runs.
+    Stopped,
 }
 
 /// Why the cluster will not be removed when it expires, or has not been.
@@ -46,26 +51,21 @@ pub fn problem(record: &ClusterRecord, context: &Context) -> Option<String> {
                 .to_owned(),
         );
     }
-    let is_overdue = record.term?.ends_at.is_some_and(|end| Timestamp::now().duration_since(end) > OVERDUE_AFTER);
+    let is_late = record.term?.ends_at.is_some_and(|end| Timestamp::now().duration_since(end) > OVERDUE_AFTER);
+    let is_overdue = is_late && !has_stopped(record, context);
     let stored = stored(record, context).map_or_else(|failure| Some(failure.message()), |check| check.problem);
     stored.or_else(|| is_overdue.then(|| "its time has passed, but no process has removed it".to_owned()))
 }
 
-/// What the user can do about a [`problem`].
-pub fn remedy(record: &ClusterRecord, context: &Context) -> &'static str {
-    if stored(record, context).is_ok_and(|check| check.has_backups) { BACKUPS_REMEDY } else { REMEDY }
+/// Whether the present expiry has stopped the cluster because of its protected data.
+pub fn has_stopped(record: &ClusterRecord, context: &Context) -> bool {
+    stored(record, context).is_ok_and(|check| check.has_stopped && check.expiry == record.term)
 }
 
 /// Waits for the check of the expiry that a command has just set, and prints what is wrong.
 pub async fn warn(record: &ClusterRecord, context: &Context) {
     if !is_needed(record, context) {
         return;
-    }
-    // The process may have looked before the command had created the repositories.
-    if let Ok(opened) = context.open(Some(record.name.as_str())).await
-        && let Err(failure) = require_no_backups(&opened).await
-    {
-        store(record, Some(&failure), context).await.ok();
     }
 
     let mut backoff = Backoff::from_millis(10, 200).within(CHECK_TIMEOUT);
@@ -78,40 +78,33 @@ pub async fn warn(record: &ClusterRecord, context: &Context) {
             None => break "it is not known yet whether the expiry can be carried out; `muster ls` will say".to_owned(),
         }
     };
-    context.reporter.problem(&message, remedy(record, context));
+    context.reporter.problem(&message, REMEDY);
 }
 
 /// Machines on this host need no credentials.
 pub(super) fn is_needed(record: &ClusterRecord, context: &Context) -> bool {
     let is_local = |name| context.factory(name).is_ok_and(|factory| factory.machine_kind().is_local);
-    let may_fail = || {
-        record.providers().any(|provider| !is_local(provider.name))
-            || context.store().is_ok_and(|store| has_repositories(&*store, &record.name).unwrap_or(true))
-    };
-    record.term.is_some() && may_fail()
+    record.term.is_some() && record.providers().any(|provider| !is_local(provider.name))
 }
 
-/// Fails if a removal cannot succeed, or needs the user's consent. One that has begun has had that.
+/// Fails if the providers cannot be reached.
 pub(super) async fn require_removable(record: &ClusterRecord, context: &Context) -> Result<Opened, Failure> {
     let opened = context.open(Some(record.name.as_str())).await?;
     opened.providers.list(&Tags::new()).await?;
-    if !record.removing {
-        require_no_backups(&opened).await?;
-    }
     Ok(opened)
 }
 
 /// Returns whether the problem differs from the last one.
 pub(super) async fn store(
     record: &ClusterRecord,
-    failure: Option<&Failure>,
+    result: Result<&Attempt, &Failure>,
     context: &Context,
 ) -> Result<bool, Failure> {
     if !exists(record, context).await {
         return Ok(false);
     }
-    let has_backups = failure.is_some_and(|failure| failure.cause() == ErrorCode::StoresBackups);
-    let new = Check { expiry: record.term, problem: failure.map(Failure::message), has_backups };
+    let has_stopped = matches!(result, Ok(Attempt::Stopped));
+    let new = Check { expiry: record.term, problem: result.err().map(Failure::message), has_stopped };
     let documents = context.documents_of(&record.name);
     let old = documents.update_json(DOCUMENT, |check: &mut Check| std::mem::replace(check, new.clone()))?;
     // `down` may have deleted the cluster's documents in between.

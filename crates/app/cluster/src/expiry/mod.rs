@@ -3,4 +3,5 @@
 pub mod check;
 pub mod process;
 pub mod remove_expired;
+mod stop;
 pub mod text;

@@ -26,8 +26,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
-use crate::expiry::check;
+use crate::expiry::check::{self, Attempt};
 use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take, wake};
+use crate::expiry::stop;
 use crate::lease;
 use crate::open::{EngineOptions, Opened, Ready};
 use crate::run::{self, Consent, Goal, Initiator, Progress, Refusal, RemovalGoal};
@@ -240,38 +241,65 @@ async fn handle(context: &Context, record: &ClusterRecord, may_be_due: bool) -> 
     let (result, pause) = if may_be_due {
         (end(context, record).await, AGAIN_AFTER)
     } else {
-        (check::require_removable(record, context).await.map(|_| Duration::ZERO), Duration::ZERO)
+        (check::require_removable(record, context).await.map(|_| Attempt::Again(Duration::ZERO)), Duration::ZERO)
     };
     let problem = result.as_ref().err().map(Failure::message);
-    let news = match check::store(record, result.as_ref().err(), context).await {
+    let news = match check::store(record, result.as_ref(), context).await {
         Ok(is_new) => problem.filter(|_| is_new && may_be_due),
         Err(failure) => Some(failure.message()),
     };
     if let Some(news) = news {
         tracing::warn!("{}: {news}", record.name);
     }
-    result.unwrap_or(pause)
+    match result {
+        Ok(Attempt::Again(pause)) => pause,
+        Ok(Attempt::Stopped) => POLL_INTERVAL,
+        Err(_) => pause,
+    }
 }
 
-/// Removes a cluster if it has expired. Returns when to check it again.
-async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Failure> {
-    let name = &record.name;
-    let Some(reason) = due(context, record).await? else { return Ok(idle_pause(record)) };
+/// Removes or stops a cluster if it has expired.
+async fn end(context: &Context, record: &ClusterRecord) -> Result<Attempt, Failure> {
+    let Some(reason) = due(context, record).await? else { return Ok(Attempt::Again(idle_pause(record))) };
     // A removal that cannot succeed neither takes the lease nor marks the cluster as being removed.
     let opened = check::require_removable(record, context).await?;
-    let mut ready = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
-    match lease::take(&ready.engine, name, context).await {
-        Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => return Ok(AGAIN_AFTER),
-        taken => taken?,
+    let command = format!("reaper: {reason}");
+
+    let ended = if must_stay(record, &opened).await? {
+        Box::pin(stop::stop(record, &opened, &command, context)).await.map(|()| Attempt::Stopped)
+    } else {
+        let mut ready = opened.engine(&command, EngineOptions::default())?;
+        let removing = async {
+            lease::take(&ready.engine, &record.name, context).await?;
+            remove(&mut ready, &opened, record, context).await
+        };
+        let result = Box::pin(removing).await;
+        // A lease that cannot be released expires.
+        ready.engine.release().await.ok();
+        result.map(Attempt::Again)
+    };
+    match ended {
+        Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => Ok(Attempt::Again(AGAIN_AFTER)),
+        ended => ended,
     }
-    let result = remove(&mut ready, &opened, context).await;
-    // A lease that cannot be released expires.
-    ready.engine.release().await.ok();
-    result
+}
+
+/// A removal that has begun is finished.
+async fn must_stay(record: &ClusterRecord, opened: &Opened) -> Result<bool, Failure> {
+    Ok(!record.removing && stop::is_spared(opened).await?)
 }
 
 /// The part of `end` that needs the lease.
-async fn remove(ready: &mut Ready, opened: &Opened, context: &Context) -> Result<Duration, Failure> {
+async fn remove(
+    ready: &mut Ready,
+    opened: &Opened,
+    record: &ClusterRecord,
+    context: &Context,
+) -> Result<Duration, Failure> {
+    // Another run may have protected a machine before this process got the lease.
+    if must_stay(record, opened).await? {
+        return Ok(Duration::ZERO);
+    }
     let goal = Goal::Remove(RemovalGoal { opened, keeps_files: false, initiator: Initiator::Automation });
     let proposal = run::plan(&ready.engine, goal, context).await?;
     let approved = match run::approve(proposal, &Consent::default()).map_err(|refused| refused.refusal) {

@@ -20,10 +20,15 @@ pub fn short(term: Option<&Expiry>) -> String {
 
 /// A complete sentence, with the command to extend the cluster.
 pub fn sentence(cluster: &str, ends_at: Option<Timestamp>, idle_ms: Option<u64>) -> String {
+    if let Some(end) = ends_at.filter(|end| *end <= Timestamp::now()) {
+        return format!("{cluster} has expired at {}", end.strftime("%Y-%m-%d %H:%M UTC"));
+    }
     let ends = ends_at.map(|ends| format!("at {} (in {})", ends.strftime("%Y-%m-%d %H:%M UTC"), left(ends)));
     let idle = idle_ms.map(|idle| format!("when idle for {}", exact(idle.into())));
     let when = [ends, idle].into_iter().flatten().collect::<Vec<_>>().join(", or ");
-    format!("{cluster} will be removed with its data {when}. To keep it longer: muster extend {cluster} 8h")
+    format!(
+        "{cluster} will be removed with its data {when}, or stopped if its data is protected. To keep it longer: muster extend {cluster} 8h"
+    )
 }
 
 /// Describes the expiry in a cluster file before the cluster is created.
@@ -32,7 +37,12 @@ pub fn planned(lifetime: Lifetime) -> Option<String> {
     let expires = lifetime.expires.map(|time| format!("{} after the last `muster up`", words(time)));
     let idle = lifetime.idle.map(|time| format!("when idle for {}", words(time)));
     let when: Vec<String> = [expires, idle].into_iter().flatten().collect();
-    (!when.is_empty()).then(|| format!("The cluster will be removed automatically {}.", when.join(", or ")))
+    (!when.is_empty()).then(|| {
+        format!(
+            "The cluster will be removed automatically {}. With protected data, it is only stopped.",
+            when.join(", or ")
+        )
+    })
 }
 
 /// Rounded to the nearest hour, so that `8h` is shown as 8 h, and in the last three hours to the nearest minute.

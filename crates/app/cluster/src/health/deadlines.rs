@@ -70,11 +70,16 @@ fn certificate(name: &str, end: Timestamp, notice: SignedDuration, now: Timestam
 /// `used_at`: the last use of the cluster, if it is known.
 pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, context: &Context) -> Option<Condition> {
     let condition = expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now());
+    if check::has_stopped(cluster, context) {
+        let cause = "the cluster has expired, and was stopped because it has protected data".to_owned();
+        let remedy = format!("run `muster start {0}` to use it again, or `muster down {0}` to delete it", cluster.name);
+        return Some(Condition { state: HealthState::Warning, cause, remedy, deadline: None, ..condition });
+    }
     let Some(problem) = check::problem(cluster, context) else { return Some(condition) };
     let is_over = condition.deadline.is_some_and(|end| end < Timestamp::now());
     let state = if is_over { HealthState::Failed } else { HealthState::Warning };
     let cause = format!("the cluster cannot be removed automatically: {problem}");
-    Some(Condition { state, cause, remedy: check::remedy(cluster, context).to_owned(), ..condition })
+    Some(Condition { state, cause, remedy: check::REMEDY.to_owned(), ..condition })
 }
 
 fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestamp) -> Condition {
@@ -86,11 +91,14 @@ fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestam
             ResourceKind::Expiry,
             cluster,
             HealthState::Healthy,
-            "the cluster is removed when it is idle",
+            "the cluster expires when it is idle",
         );
     };
     let is_near = end.duration_since(now) < end.duration_since(start) / EXPIRY_NOTICE_DIVISOR;
-    let cause = format!("the cluster is removed with its data at {}", end.strftime("%Y-%m-%d %H:%M UTC"));
+    let cause = format!(
+        "the cluster expires at {}, which deletes it unless it has protected data",
+        end.strftime("%Y-%m-%d %H:%M UTC")
+    );
     Condition::new(
         ResourceKind::Expiry,
         cluster,

@@ -41,10 +41,14 @@ impl Trial<'_> {
             return self.down();
         }
         self.lab.up("--expires 3s").success();
-        wait_for("the expiry", PATIENCE, || {
+        let is_stopped = wait_for("the expiry", PATIENCE, || {
             let listed = self.lab.muster("ls --json").success().any_json();
-            pause_unless(items(&listed["clusters"]).next().is_none()).then_some(())
+            let is_stopped = self.lab.muster("status edit").to_string().contains("was stopped because");
+            pause_unless(is_stopped || items(&listed["clusters"]).next().is_none()).then_some(is_stopped)
         });
+        if is_stopped {
+            return self.down();
+        }
         let events = self.lab.muster("logs --cluster edit").success().stdout;
         events.lines().filter(|line| line.contains("remain")).collect::<Vec<_>>().join("\n")
     }

@@ -102,6 +102,7 @@ impl Build<'_> {
 
     async fn run(&self) -> Result<Xml> {
         self.step("starting a temporary machine");
+        self.provider.expiry.make_temporary();
         self.provider.expire_at(Some(Timestamp::now() + BUILD_TIMEOUT)).await?;
         let id = self.provider.create(&self.machine().await?).await?.id;
         self.provider.wait_running(&id).await?;

@@ -16,7 +16,7 @@ use muster_plan::ResourceChange;
 
 pub use before_change::begins_with_backup;
 pub use call::{Call, status_of};
-pub use record::{has_repositories, restored_defaults, stores_backups, unprepared};
+pub use record::{restored_defaults, stores_backups, unprepared};
 
 use super::orders::Orders;
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};

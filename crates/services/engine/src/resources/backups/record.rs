@@ -57,12 +57,6 @@ pub fn restored_defaults(documents: &muster_store::Documents) -> Result<KeptDefa
     Ok(record.map(|record| record.kept_defaults).unwrap_or_default())
 }
 
-/// Whether the cluster has ever prepared a repository.
-pub fn has_repositories(store: &dyn Store, cluster: &ClusterName) -> Result<bool, StoreError> {
-    let record = store.documents().cluster(cluster).json::<BackupRecord>(NAME)?;
-    Ok(record.is_some_and(|record| !record.repositories.is_empty()))
-}
-
 /// Those of these nodes that have a repository on their own disks.
 pub fn stores_backups<'a>(
     store: &dyn Store,
