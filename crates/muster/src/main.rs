@@ -14,10 +14,12 @@ mod remote;
 mod storage;
 
 use std::process::ExitCode;
+use std::sync::{Arc, Once};
 
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::choice::Choosing;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::logins;
 use muster_cluster::migrations;
@@ -80,8 +82,17 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
     // Processes that keep running, such as the controller, have their own rules for leases.
     let lock_timeout = global.lock_timeout.filter(|_| execution.route.permission().is_some());
     let work = async |context: &CommandContext| {
+        let choosing = Choosing {
+            inherited: global.cluster.clone().filter(|_| global.is_cluster_inherited),
+            announcement: matches!(execution.route, Route::Change(_)).then(|| Arc::new(Once::new())),
+        };
         let context = &CommandContext {
-            app: Context { yes: global.yes, lock_wait: lock_timeout.map(LockWait::new), ..context.app.clone() },
+            app: Context {
+                choosing,
+                yes: global.yes,
+                lock_wait: lock_timeout.map(LockWait::new),
+                ..context.app.clone()
+            },
             is_direct: global.direct,
             controller: global.context.clone(),
             printer: printer.clone(),

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "day_two/choice.rs"]
+mod choice;
 #[path = "day_two/nodes.rs"]
 mod nodes;
 #[path = "day_two/plans.rs"]

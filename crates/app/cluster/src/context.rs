@@ -15,6 +15,7 @@ use muster_store::{Documents, Store};
 use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Timestamp};
 
+use crate::choice::Choosing;
 use crate::migrations::{preview, steps, tables};
 use crate::registry::Registry;
 use crate::state::backend;
@@ -27,6 +28,7 @@ pub struct Context {
     pub paths: Paths,
     /// `-c` or `MUSTER_CLUSTER`.
     pub cluster: Option<String>,
+    pub choosing: Choosing,
     /// `--yes`: do not ask for confirmation.
     pub yes: bool,
     /// `--lock-timeout`.
@@ -71,6 +73,7 @@ impl Context {
             reporter,
             paths,
             cluster,
+            choosing: Choosing::default(),
             yes: false,
             lock_wait: None,
             local_commands,

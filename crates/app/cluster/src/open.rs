@@ -1,14 +1,13 @@
-//! Opens clusters: selects the cluster, and opens its provider, keys and secrets.
+//! Opens a cluster: its provider, keys and secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_api::Event;
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_app::paths;
 use muster_app::report::Reporter;
 use muster_doc::Tree;
 use muster_engine::certificates::NodeCertificates;
@@ -63,30 +62,6 @@ pub struct Opened {
 }
 
 impl Context {
-    /// Selects the cluster: the argument (a name or a cluster file), `-c`, the file of the current folder, or the only existing
-    /// cluster.
-    pub async fn choose(&self, store: &dyn Store, named: Option<&str>) -> Result<ClusterName, Failure> {
-        if let Some(name) = named.or(self.cluster.as_deref()) {
-            if name.contains(['/', '.']) && Path::new(name).is_file() {
-                return self.described(Some(Path::new(name)));
-            }
-            return name.parse().map_err(|error| Failure::usage(error, "`muster ls` lists the clusters"));
-        }
-        if paths::default_file().is_some() {
-            return self.described(None);
-        }
-        let clusters = store.clusters().await?;
-        match clusters.as_slice() {
-            [one] => Ok(one.name.clone()),
-            [] => Err(Failure::usage("there is no cluster", "create one: `muster up FILE`")),
-            several => {
-                let names: Vec<String> = several.iter().map(|cluster| cluster.name.to_string()).collect();
-                let hint = format!("choose one with `-c NAME`: {}", names.join(", "));
-                Err(Failure::usage("several clusters exist, and none was chosen", hint))
-            }
-        }
-    }
-
     /// Opens a recorded cluster.
     pub async fn open(&self, named: Option<&str>) -> Result<Opened, Failure> {
         let store = self.store()?;

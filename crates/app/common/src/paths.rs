@@ -79,8 +79,13 @@ pub fn config_folder() -> Option<PathBuf> {
 /// The file in the current folder that commands read when none is given.
 pub const DEFAULT_FILE: &str = "cluster.yaml";
 
+/// The files of the current folder that have a default name.
+pub fn default_files<'a>() -> impl Iterator<Item = &'a Path> {
+    [DEFAULT_FILE, "cluster.yml"].into_iter().map(Path::new).filter(|path| path.is_file())
+}
+
 pub fn default_file() -> Option<&'static Path> {
-    Some(Path::new(DEFAULT_FILE)).filter(|path| path.is_file())
+    default_files().next()
 }
 
 /// Removes `.` and `..`. Does not follow links, which do not exist on the other side.

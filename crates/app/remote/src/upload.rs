@@ -68,7 +68,7 @@ pub fn collect(
     let mut files: BTreeSet<PathBuf> = BTreeSet::new();
     let mut to_read = Vec::new();
     // A named file comes last, so that its secrets count if the default file describes the same cluster.
-    for path in paths::default_file().into_iter().chain(named.filter(|path| path.is_file())) {
+    for path in paths::default_files().chain(named.filter(|path| path.is_file())) {
         files.insert(path.to_owned());
         to_read.push(match PlanFile::read(path, context) {
             Ok(Some(plan)) => (plan.file().to_owned(), plan.reading()),

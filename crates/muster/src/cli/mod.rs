@@ -36,8 +36,16 @@ fn parse_with_all_commands(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         .try_get_matches_from(arguments)
         .map_err(|error| suggestions::add(error, arguments, &definition()))?;
     match groups::parse(&matches) {
-        Some(command) => Ok(Cli { global: Global::from_arg_matches(&matches)?, command: Command::Listed(command?) }),
-        None => Cli::from_arg_matches(&matches),
+        Some(command) => Ok(Cli { global: Global::read(&matches)?, command: Command::Listed(command?) }),
+        None => Ok(Cli { global: Global::read(&matches)?, ..Cli::from_arg_matches(&matches)? }),
+    }
+}
+
+impl Global {
+    fn read(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        let is_cluster_inherited =
+            matches.value_source("named_cluster") == Some(clap::parser::ValueSource::EnvVariable);
+        Ok(Self { is_cluster_inherited, ..Self::from_arg_matches(matches)? })
     }
 }
 
@@ -93,6 +101,9 @@ pub(crate) struct Global {
         value_name = "NAME"
     )]
     pub(crate) cluster: Option<String>,
+    /// Whether `cluster` comes from the environment.
+    #[arg(skip)]
+    pub(crate) is_cluster_inherited: bool,
     /// The controller that runs the command, as listed by `muster context ls`; `local` is this machine
     #[arg(long, global = true, env = "MUSTER_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,

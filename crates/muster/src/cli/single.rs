@@ -23,7 +23,7 @@ pub(super) fn parse(arguments: &[OsString]) -> Option<Cli> {
     let words = ["muster", listed.variant].map(OsStr::new).into_iter().chain(rest.iter().map(OsString::as_os_str));
     let matches = root.subcommand(definition).try_get_matches_from(words).ok()?;
     let command = PARSERS[index](matches.subcommand()?.1).ok()?;
-    Some(Cli { global: Global::from_arg_matches(&matches).ok()?, command: Command::Listed(command) })
+    Some(Cli { global: Global::read(&matches).ok()?, command: Command::Listed(command) })
 }
 
 /// The index in `LISTED` of the command with which the words begin, and the words after its name.

@@ -52,7 +52,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let default = [PathBuf::from(paths::DEFAULT_FILE)];
+    let default = [paths::default_file().unwrap_or(Path::new(paths::DEFAULT_FILE)).to_owned()];
     let files = if args.files.is_empty() { &default[..] } else { &args.files };
     let mut changed = Vec::new();
     for path in files {

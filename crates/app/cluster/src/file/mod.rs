@@ -37,6 +37,9 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadOptio
             && let Some(record) = store.cluster(&name).await?
             && let Some(file) = saved_files::accessible_file(&record, context)
         {
+            if context.choosing.announcement.is_some() && context.is_implied(None, &name) {
+                context.reporter.notice(&format!("File: {}", file.display()));
+            }
             return context.compile_again(&record, &file);
         }
     }

@@ -175,14 +175,24 @@ impl Context {
 pub fn source(file: Option<&Path>, reach: Option<&Reach>) -> Result<compile::Source, Failure> {
     let path = match file {
         Some(path) => path,
-        None => paths::default_file().ok_or_else(|| {
-            Failure::usage(
-                format!("no file given, and no {} in the current folder", paths::DEFAULT_FILE),
-                "give a cluster file, as in `muster up examples/quickstart.yaml`",
-            )
-        })?,
+        None => default_file()?,
     };
     Ok(compile::Source { path: path.display().to_string(), text: read(path, reach)?, folder: folder(path) })
+}
+
+/// The one file with a default name in the current folder.
+pub fn default_file() -> Result<&'static Path, Failure> {
+    match paths::default_files().collect::<Vec<_>>()[..] {
+        [only] => Ok(only),
+        [] => Err(Failure::usage(
+            format!("no file given, and no {} in the current folder", paths::DEFAULT_FILE),
+            "give a cluster file, as in `muster up examples/quickstart.yaml`",
+        )),
+        [first, second, ..] => Err(Failure::usage(
+            format!("the current folder has both {} and {}", first.display(), second.display()),
+            "name the file that you mean, or rename one of them",
+        )),
+    }
 }
 
 /// The folder that contains a cluster file.

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_app::paths;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::{process, remove_expired};
 use muster_cluster::file::ClusterFile;
@@ -90,7 +89,7 @@ pub struct ChaosTest {
 
 impl ChaosTest {
     pub fn plan(request: ChaosRequest, context: &Context) -> Result<Self, Failure> {
-        let file = request.file.or_else(|| paths::default_file().map(Path::to_owned));
+        let file = request.file.or_else(|| muster_cluster::file::read::default_file().ok().map(Path::to_owned));
         if file.as_deref().is_some_and(|file| file.as_os_str() == "-") {
             let hint = "save it to a file first: it is read repeatedly";
             return Err(Failure::usage("the file cannot be standard input", hint));

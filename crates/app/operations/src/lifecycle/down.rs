@@ -1,5 +1,6 @@
 //! Removes a cluster, and checks that nothing of it is left.
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::interrupt::Interrupt;
@@ -8,14 +9,14 @@ use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::remove::{forget, give_up, require_no_backups};
+use muster_cluster::remove::{deleted_nodes, forget, give_up, require_no_backups};
 use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
-use muster_engine::{Exit, Outcome};
+use muster_engine::{Exit, Outcome, holds_data};
 use muster_plan::Plan;
 use muster_provider::Tags;
 use muster_store::ClusterRecord;
-use muster_types::{ClusterName, NodeName, RunId};
+use muster_types::{ClusterName, NodeName, RunId, fold};
 
 pub struct DownRequest {
     /// By name or by file.
@@ -53,6 +54,9 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     let found = if request.give_up { found } else { Ok(found?) };
     if let Some((opened, _)) = found.as_ref().ok().filter(|_| !request.deletes_backups) {
         require_no_backups(opened).await?;
+    }
+    if context.yes && context.is_implied(request.cluster.as_deref(), &name) {
+        refuse_protected(&name, found.as_ref().ok().map(|(opened, _)| opened), context).await?;
     }
     // A node that was never created has no data to lose.
     let made = store.nodes(&name).await?.iter().filter(|node| node.machine.is_some()).count();
@@ -101,6 +105,21 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     }
     let status = interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code()));
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
+}
+
+/// `--yes` was not given with this cluster in mind for certain. `opened` is `None` if its providers cannot be reached.
+async fn refuse_protected(name: &ClusterName, opened: Option<&Opened>, context: &Context) -> Result<(), Failure> {
+    let nodes = match opened {
+        Some(opened) => deleted_nodes(opened).await?,
+        None => context.store()?.nodes(name).await?,
+    };
+    let protected: Vec<NodeName> = nodes.into_iter().filter(holds_data).map(|node| node.name).collect();
+    if protected.is_empty() {
+        return Ok(());
+    }
+    let message = format!("cluster {name} was not named, and has protected data on {}", fold(&protected));
+    let hint = format!("to delete that data, name the cluster: `muster down {name} --yes`");
+    Err(Failure::usage(message, hint).because(ErrorCode::ProtectedData))
 }
 
 /// Returns the plan of `down`, and warns if that would be refused. Changes nothing, and needs no lease.
