@@ -162,6 +162,8 @@ fn group(
     let node = &infrastructure.nodes[index];
     let mut group = GroupSpec::new(name, node.name.span);
     group.population = Population::Count(Count { min: node.scaling.min, max: node.scaling.max });
+    // Occopus replaces every node that has failed.
+    group.disposable = true;
     let mut needed = HashSet::new();
     for edge in infrastructure.needs(index).filter(|edge| needed.insert(edge.dependee)) {
         let Ok(need) = GroupName::new(infrastructure.nodes[edge.dependee].name.value.as_str()) else { continue };

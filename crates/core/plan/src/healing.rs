@@ -2,7 +2,7 @@
 //!
 //! A node whose agent answers is healthy, whatever the other sources report. A missing node is healed at once if two
 //! sources agree, and after a quarantine if there is only one. An observer that cannot reach most nodes is itself cut
-//! off, and heals no node merely because it does not answer.
+//! off, and heals no node merely because it does not answer. An existing machine is replaced only if its disk is disposable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,9 +13,9 @@ use muster_types::NodeName;
 pub type Moment = Duration;
 
 const HOUR: Duration = Duration::from_hours(1);
-/// After so many failed starts, the machine is replaced.
+/// After so many failed starts, a disposable machine is replaced.
 const MENDS_MAX: usize = 2;
-/// A running machine that still does not answer after so many reboots is replaced.
+/// A running machine that still does not answer after so many reboots is replaced, or left to a person.
 const REBOOTS_MAX: usize = 1;
 /// So many repairs within an hour are done without a pause, if the node was healthy after each.
 const PROMPT_MAX: usize = 3;
@@ -77,6 +77,8 @@ pub struct NodeReports {
     pub peers: ReachabilityReport,
     /// The strongest repair that the provider allows.
     pub help_max: RepairAction,
+    /// Whether its disk is known to hold no data.
+    pub is_disposable: bool,
     /// How long its machine may be silent during an ordinary restart, if that is longer than the rules allow for.
     pub restart_time: Duration,
 }
@@ -116,6 +118,8 @@ pub enum Withheld {
     Quarantine,
     /// A new machine would lack the data of the old one.
     Data,
+    /// A reboot has not helped, and a replacement would delete a disk that may hold data.
+    Disk,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -262,7 +266,13 @@ impl NodeHistory {
             MachineReport::Runs => RepairAction::Reboot,
             _ => RepairAction::StartOrCreate,
         };
-        Verdict::Help(help.min(said.help_max))
+        match help.min(said.help_max) {
+            RepairAction::Replace if said.is_disposable => Verdict::Help(RepairAction::Replace),
+            // The machine may still serve its users, whom further reboots would only disturb.
+            RepairAction::Replace if runs => wait(Withheld::Disk),
+            RepairAction::Replace => Verdict::Help(RepairAction::StartOrCreate),
+            help @ (RepairAction::StartOrCreate | RepairAction::Reboot) => Verdict::Help(help),
+        }
     }
 
     /// When the next repair is allowed. `None`: now, since there were few repairs in the last hour and all of them helped.

@@ -95,6 +95,9 @@ pub struct Action {
     /// It holds data: its machine is replaced or removed only if `--allow-destroy` names the node.
     #[serde(skip_serializing_if = "is_false")]
     pub protected: bool,
+    /// Its machine is deleted together with its disk, unlike an existing host that only leaves.
+    #[serde(skip)]
+    pub deletes_disk: bool,
     /// Missing if there is none.
     #[serde(skip_serializing_if = "Risk::is_none")]
     pub risk: Risk,
@@ -128,6 +131,7 @@ impl Action {
             spared: None,
             failing: Vec::new(),
             protected: false,
+            deletes_disk: false,
             risk: Risk::LOSES_DATA.and(Risk::INTERRUPTS_WORK).only_if(verb.is_destructive()),
         }
     }
@@ -255,6 +259,14 @@ impl Plan {
     pub fn with_host_names(mut self, host_of: impl Fn(&Action) -> Option<String>) -> Self {
         for action in &mut self.actions {
             action.host_name = host_of(action);
+        }
+        self
+    }
+
+    /// The same for the disks that go with their machines.
+    pub fn with_deleted_disks(mut self, is_deleted: impl Fn(&MachineId) -> bool) -> Self {
+        for action in self.actions.iter_mut().filter(|action| action.verb.is_destructive()) {
+            action.deletes_disk = action.machine.as_ref().is_some_and(&is_deleted);
         }
         self
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use muster_types::NodeName;
+use muster_types::{NodeName, fold_names};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -85,11 +85,20 @@ impl Plan {
         } else {
             Some(format!("The plan above {}. Carry it out?", of_nodes.and(of_others).describe()))
         };
+        let question = question.map(|question| format!("{}{question}", self.deleted_disks()));
         let protected = self.actions().iter().filter(|action| action.risk.loses_data && action.protected);
         let of_changes = self.changes().iter().filter(|change| change.protected).flat_map(|change| &change.node);
         let mut seen = allowed.clone();
         let nodes = protected.map(|action| &action.node).chain(of_changes);
         let allow_destroy = nodes.filter(|node| seen.insert((*node).clone())).cloned().collect();
         Consent { question, allow_destroy }
+    }
+
+    /// A sentence that comes before the question, or nothing.
+    fn deleted_disks(&self) -> String {
+        let deleting = self.actions().iter().filter(|action| action.deletes_disk);
+        let nodes: BTreeSet<&str> = deleting.map(|action| action.node.as_str()).collect();
+        let disks = if nodes.len() == 1 { "disk" } else { "disks" };
+        if nodes.is_empty() { String::new() } else { format!("This deletes the {disks} of {}. ", fold_names(nodes)) }
     }
 }

@@ -138,6 +138,8 @@ pub struct GroupSpec {
     pub rollout: Option<crate::RolloutSpec>,
     /// Whether its machines hold data, so that they are deleted only if the node is named. `None`: as in the recipe.
     pub keep: Option<bool>,
+    /// The key as it is written; see [`GroupSpec::is_disposable`].
+    pub disposable: bool,
     /// How long the configuration of a node may take. `None`: until it hangs, and [`DEFAULT_TIMEOUT`] at most.
     pub timeout: Option<Duration>,
     pub blocks: BTreeMap<String, Tree>,
@@ -148,6 +150,11 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
+    /// Whether its unprotected disks may be deleted while nobody watches. Nodes that come and go with the work hold no data.
+    pub fn is_disposable(&self) -> bool {
+        self.disposable || self.scale.is_some()
+    }
+
     /// All existing machines, including spares, in the order of the file.
     pub fn hosts(&self) -> impl Iterator<Item = &HostSpec> {
         let first = match &self.population {

@@ -127,6 +127,51 @@ async fn a_controller_that_is_cut_off_replaces_nothing() {
     serving.end().success();
 }
 
+/// A node with the file `is-cut-off` has no network, also after a reboot.
+const CUT_OFF: &str = "cluster: healed
+healing: { patience: 2s, quarantine: 2s }
+groups:
+  db:
+    count: 4
+    files: &files
+      /srv/cut-off: |
+        test -e /srv/is-cut-off || exit 0
+        ip link set eth0 down
+        while test -e /srv/is-cut-off; do sleep 1; done
+        ip link set eth0 up
+    cloud_init: &boot { bootcmd: ['setsid sh /srv/cut-off >/dev/null 2>&1 &'] }
+  cache:
+    files: *files
+    cloud_init: *boot
+";
+
+#[test]
+fn only_a_disposable_machine_loses_its_disk_when_a_reboot_does_not_help() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    sandbox.write("cluster.yaml", CUT_OFF);
+    sandbox.muster(&["up"]).success();
+    sandbox.write("cluster.yaml", &format!("{CUT_OFF}    disposable: true\n"));
+    assert!(sandbox.muster(&["plan"]).success().stdout.contains("healing may delete its disks"));
+    sandbox.muster(&["up"]).success();
+    let cut = "touch /srv/only-copy /srv/is-cut-off; setsid sh -c 'sleep 2; sh /srv/cut-off' >/dev/null 2>&1 &";
+    sandbox.muster(&["exec", "db-2,cache-1", "--", "sh", "-c", cut]).success();
+
+    let serving = Serving::start(&sandbox, &[]);
+    wait_for("both decisions", 4 * HEALED_WITHIN, || {
+        // The reboot has a time limit of two minutes.
+        std::thread::sleep(Duration::from_secs(2));
+        let audit = sandbox.muster(&["audit"]).success().stdout;
+        (audit.contains("cache-1: decided to replace") && audit.contains("its disk may hold data")).then_some(())
+    });
+
+    fs_err::remove_file(format!("/proc/{}/root/srv/is-cut-off", first_process(&sandbox, "db-2"))).unwrap();
+    wait_for("all nodes", HEALED_WITHIN, || ready(&sandbox).then_some(()));
+    sandbox.muster(&["exec", "db-2", "--", "test", "-e", "/srv/only-copy"]).success();
+    sandbox.muster(&["exec", "cache-1", "--", "test", "!", "-e", "/srv/only-copy"]).success();
+    serving.end().success();
+}
+
 const SLURM: &str = "cluster: slurm
 vars: { production: false, homes: local }
 groups:

@@ -145,7 +145,7 @@ fn provider_test_leaves_the_machines_of_clusters_alone() {
 #[test]
 #[ignore = "soak plugins"]
 fn healing_replaces_a_machine_that_cannot_be_rebooted() {
-    let lab = up("healing: { quarantine: 2s, patience: 2s }\ngroups: { web: { count: 3 } }");
+    let lab = up("healing: { quarantine: 2s, patience: 2s }\ngroups: { web: { count: 3, disposable: true } }");
     let sandbox = &lab.sandbox;
     let cloud = &lab.cloud;
     let (controller, hung) = (sandbox.start(&["serve", "--listen", "127.0.0.1:0"]), cloud.numbers_of("web-2"));

@@ -13,10 +13,13 @@ use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
 use muster_engine::compile::Compiled;
-use muster_engine::{Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, Overrides, volumes_of};
+use muster_engine::{
+    ClusterHealth, Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, Overrides, holds_data,
+};
 use muster_plan::Policy;
 use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
+use muster_spec::{ClusterSpec, GroupSpec};
 use muster_store::IntentAction;
 use muster_types::{ClusterName, NodeName, Phase, Timestamp};
 use parking_lot::Mutex;
@@ -78,6 +81,20 @@ async fn unready(opened: &Opened) -> Result<BTreeSet<NodeName>, Failure> {
     Ok(records.filter(|record| record.phase != Phase::Ready).map(|record| record.name).collect())
 }
 
+/// Protected data outweighs what the group says.
+async fn mark_disposable(health: &mut ClusterHealth, spec: &ClusterSpec, opened: &Opened) -> Result<(), Failure> {
+    if !spec.groups.iter().any(GroupSpec::is_disposable) {
+        return Ok(());
+    }
+    for record in opened.nodes().await? {
+        if let Some(reports) = health.statements.get_mut(&record.name) {
+            reports.is_disposable =
+                spec.group(&record.group).is_some_and(GroupSpec::is_disposable) && !holds_data(&record);
+        }
+    }
+    Ok(())
+}
+
 /// A node that a run removes loses its machine before its record, which is no failure to log.
 async fn omit_removed(judgements: &mut Vec<HealthDecision>, opened: &Opened) -> Result<(), Failure> {
     if judgements.is_empty() {
@@ -126,6 +143,9 @@ impl ClusterReconciler for Healing {
         });
         let mut cluster_health = engine.cluster_health(name, &helping).await?;
         away::leave_out_of_healing(&opened, &mut cluster_health).await?;
+        if let Some(spec) = cluster.spec() {
+            mark_disposable(&mut cluster_health, &spec, &opened).await?;
+        }
         let unready = if helping.is_empty() { BTreeSet::new() } else { unready(&opened).await? };
         let now = self.now();
         let (mut judgements, mut helps) =
@@ -240,10 +260,8 @@ impl Healing {
         let Some(hosts) = opened.hosts(&self.context) else { return BTreeSet::new() };
         let movable = compiled.hosts().into_iter().filter(|host| !host.holds_data).filter_map(|host| host.node);
         let Ok(records) = opened.nodes().await else { return BTreeSet::new() };
-        let holds_data = |node: &NodeName| {
-            records.iter().any(|record| record.name == *node && (record.keep || !volumes_of(record).is_empty()))
-        };
-        let nodes = movable.filter(|node| lost.contains(node) && !holds_data(node)).collect();
+        let has_data = |node: &NodeName| records.iter().any(|record| record.name == *node && holds_data(record));
+        let nodes = movable.filter(|node| lost.contains(node) && !has_data(node)).collect();
         opened.providers.existing_hosts().inspect(|provider| provider.abandon_offline());
         hosts.use_spares(compiled, &nodes).await
     }

@@ -65,11 +65,8 @@ impl HealingState {
         let mut judgements = Vec::new();
         let mut helps = BTreeMap::new();
         for (node, verdict) in &verdicts {
-            // An existing host may come back by itself after its repair has failed.
-            let has_returned = *verdict == Verdict::Well
-                && self.helping.contains(node)
-                && unready.contains(node)
-                && cluster_health.statements[node].help_max < RepairAction::Replace;
+            // A machine may come back by itself, or with a person's help, after its repair has failed.
+            let has_returned = *verdict == Verdict::Well && self.helping.contains(node) && unready.contains(node);
             if has_returned {
                 helps.insert(
                     node.clone(),
@@ -174,6 +171,9 @@ fn consequence(verdict: &Verdict) -> &'static str {
         Withheld::Budget => "; the limit of replacements per hour is reached",
         Withheld::Pause => "; it was repaired recently",
         Withheld::Data => "; it had the only copy of data, so only `muster up --allow-destroy` gives it a new one",
+        Withheld::Disk => {
+            "; a reboot has not helped, and its disk may hold data, so repair it at its console or run `muster node replace`"
+        }
         Withheld::Quarantine => "; waiting for confirmation",
     }
 }

@@ -14,7 +14,14 @@ fn name(index: usize) -> NodeName {
 }
 
 fn said(machine: MachineReport, agent: ReachabilityReport, peers: ReachabilityReport) -> NodeReports {
-    NodeReports { machine, agent, peers, help_max: RepairAction::Replace, restart_time: Duration::ZERO }
+    NodeReports {
+        machine,
+        agent,
+        peers,
+        help_max: RepairAction::Replace,
+        is_disposable: true,
+        restart_time: Duration::ZERO,
+    }
 }
 
 fn well() -> NodeReports {
@@ -147,6 +154,32 @@ fn a_machine_gets_no_stronger_repair_than_its_provider_allows() {
         }
         assert_eq!(helps.iter().max(), Some(&help_max));
     }
+}
+
+#[test]
+fn a_disk_that_may_hold_data_is_never_replaced() {
+    let verdicts_on = |machine: MachineReport| {
+        let (mut healer, mut verdicts) = (Healer::default(), Vec::new());
+        let statements = cluster(NodeReports { is_disposable: false, ..said(machine, misses(), misses()) });
+        for now in (1..=200).map(|minute| seconds(60 * minute)) {
+            let verdict = healer.judge(now, &statements, &Rules::default())[&name(1)].clone();
+            if let Verdict::Help(help) = verdict {
+                healer.record_repair(now, &name(1), Repair { help, replaces: false });
+            }
+            verdicts.push(verdict);
+        }
+        verdicts
+    };
+    let count = |verdicts: &[Verdict], help| verdicts.iter().filter(|it| **it == Verdict::Help(help)).count();
+
+    let running = verdicts_on(MachineReport::Runs);
+    assert_eq!([RepairAction::Reboot, RepairAction::Replace].map(|help| count(&running, help)), [1, 0]);
+    assert_eq!(running.last(), Some(&Verdict::Wait { why: Withheld::Disk, until: None }));
+
+    let stopped = verdicts_on(MachineReport::Stopped("no capacity".to_owned()));
+    assert!(count(&stopped, RepairAction::StartOrCreate) > 2);
+    assert_eq!(count(&stopped, RepairAction::Replace), 0);
+    assert!(verdicts_on(MachineReport::Missing).contains(&Verdict::Help(RepairAction::StartOrCreate)));
 }
 
 proptest! {

@@ -417,6 +417,12 @@ fn group(context: &SchemaContext<'_>) -> Entries {
                 .example(true),
         ),
         (
+            "disposable",
+            flag("Whether healing may delete the disk of a machine that restarts do not help; groups with `scale` always allow that")
+                .defaults_to(false)
+                .example(true),
+        ),
+        (
             "timeout",
             time("How long the configuration of a node may take; without it, a node also fails if it hangs while most of its group are ready")
                 .defaults_to("30m")

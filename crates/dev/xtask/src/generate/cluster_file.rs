@@ -33,8 +33,9 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 27] = [
+const PAGES: [(&str, &str); 28] = [
     ("cloud_init", "cloud-config.md"),
+    ("disposable", "../guides/controller.md#nodes-that-fail-are-restored"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
     ("healing", "../guides/controller.md#nodes-that-fail-are-restored"),

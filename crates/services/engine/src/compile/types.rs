@@ -97,6 +97,8 @@ pub struct RecipeSettings {
     pub backups: Coverage,
     /// Whether the group itself has `keep: false`, which alone ends the protection of existing machines.
     pub lifts_protection: bool,
+    /// Whether a run that nobody watches may delete the disk of a failed machine.
+    pub is_disposable: bool,
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
     pub access: Vec<AccessSpec>,

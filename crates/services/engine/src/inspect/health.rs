@@ -58,7 +58,7 @@ pub struct HealthDecision {
 
 impl Engine {
     /// Queries the provider and all agents. Needs no lease and changes nothing. `also` names nodes that are included
-    /// regardless of their phase.
+    /// regardless of their phase. No disk counts as disposable, since only the cluster's file can say that.
     pub async fn cluster_health(
         &self,
         cluster: &ClusterName,
@@ -99,7 +99,7 @@ impl Engine {
         let statements = machines.into_iter().map(|(node, machine)| {
             let (agent, peers) = (agent(replies.get(&node)), summary(peers.get(&node)));
             let (help_max, restart_time) = help_max.get(&node).copied().unwrap_or(NO_LIMITS);
-            (node, NodeReports { machine, agent, peers, help_max, restart_time })
+            (node, NodeReports { machine, agent, peers, help_max, is_disposable: false, restart_time })
         });
         cluster_health.statements = statements.collect();
         Ok(cluster_health)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use muster_api::{Origins, StatusReply};
 use muster_cloudinit::{Effect, Step, parse_document};
-use muster_plan::{ResourceChange, ResourceVerb};
+use muster_plan::{Policy, ResourceChange, ResourceVerb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind};
@@ -20,6 +20,11 @@ pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
     // The claims of a recipe that has left protect the machine by themselves, whatever `keep` of the record says.
     let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
     record.keep || desired.keep || has_left_data
+}
+
+/// Whether `on_failure: replace` may delete the existing machine of a node in a run with this policy.
+pub(crate) fn may_replace_failed(desired: &DesiredNode, policy: &Policy) -> bool {
+    !policy.spare || desired.recipes.is_disposable
 }
 
 /// The commands of a node's last document that have an `undo`.

@@ -394,7 +394,9 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
 fn is_protected(run: &Run<'_>, desired: &DesiredNode, record: &NodeRecord) -> bool {
     // A configuration that has failed or was not recorded may have started the software all the same.
     let has_existed = record.machine.is_some() || record.document_hash.is_some();
-    let holds_data = protection::is_protected(record, desired) && has_existed || !volumes_of(record).is_empty();
+    let stays =
+        protection::is_protected(record, desired) || !protection::may_replace_failed(desired, &run.config.policy);
+    let holds_data = stays && has_existed || !volumes_of(record).is_empty();
     holds_data && !run.config.policy.allow_destroy.contains(&desired.name)
 }
 

@@ -105,7 +105,7 @@ pub(crate) fn inputs(
     Inputs {
         cluster: observation.name.clone(),
         provider: first_provider.to_owned(),
-        desired: desired.iter().map(|node| desired_input(node, observation)).collect(),
+        desired: desired.iter().map(|node| desired_input(node, observation, &policy)).collect(),
         observed: observation.observed(),
         recorded: observation.recorded(),
         begun: observation.intents.iter().map(begun_input).collect(),
@@ -116,7 +116,7 @@ pub(crate) fn inputs(
     }
 }
 
-fn desired_input(node: &DesiredNode, observation: &Observation) -> Desired {
+fn desired_input(node: &DesiredNode, observation: &Observation, policy: &Policy) -> Desired {
     let machine = observation.machine(&node.name);
     let recorded = observation.records.get(&node.name).map(|record| record.machine_hash.as_str()).unwrap_or_default();
     let other = other_size(node, machine, recorded);
@@ -131,6 +131,7 @@ fn desired_input(node: &DesiredNode, observation: &Observation) -> Desired {
         machine_hash: if is_it { recorded.to_owned() } else { node.machine_hash.clone() },
         resize,
         replace_failed: node.on_failure == OnFailure::Replace
+            && crate::inspect::protection::may_replace_failed(node, policy)
             && !observation.records.get(&node.name).is_some_and(|record| record.is_upgrading),
         keep: node.keep,
     }

@@ -98,6 +98,7 @@ impl Engine {
         let (effects, reading) = (wording::effects(self, desired_state, &prepared), desired_state.reading());
         let plan = prepared.plan.with_changes(changes).with_clouds(clouds).with_kept(kept, &known);
         let plan = plan.with_hosts(&reading.hosts).with_effects(effects);
+        let plan = plan.with_deleted_disks(|machine| !self.config.providers.of(machine).keeps_machines());
         let current = current_hosts(prepared.observation.cluster.as_ref(), &self.config.providers);
         prepared.plan = wording::with_host_names(plan, &reading, &current);
         Ok(prepared)

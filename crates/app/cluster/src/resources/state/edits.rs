@@ -70,6 +70,11 @@ fn settings(old: &ClusterSpec, new: &ClusterSpec) -> Vec<String> {
         if scaling(before) != scaling(group) {
             edits.push(format!("the automatic scaling of group {name} changes"));
         }
+        match (before.is_disposable(), group.is_disposable()) {
+            (false, true) => edits.push(format!("group {name} becomes disposable, so healing may delete its disks")),
+            (true, false) => edits.push(format!("group {name} is no longer disposable")),
+            (true, true) | (false, false) => {}
+        }
     }
     edits
 }

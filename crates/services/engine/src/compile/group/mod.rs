@@ -317,6 +317,7 @@ impl GroupBuilder<'_, '_> {
         given.keep |= backup_port.is_some();
         let ports = [spec.ports.clone(), given.ports].concat();
         given.for_owner.lifts_protection = spec.keep == Some(false);
+        given.for_owner.is_disposable = spec.is_disposable();
         given.for_owner.ports = ports.iter().copied().collect();
         Group {
             parts: self.parts(pieces),
