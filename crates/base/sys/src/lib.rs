@@ -5,6 +5,7 @@ pub mod cgroup;
 pub mod clock;
 pub mod environment;
 pub mod fd_passing;
+pub mod folder_flags;
 pub mod init;
 pub mod kernel_log;
 pub mod launch;

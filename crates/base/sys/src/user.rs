@@ -8,6 +8,7 @@ use std::process::Command;
 
 use nix::sys::wait::{WaitStatus, waitpid};
 
+use crate::folder_flags::make_tree_mutable;
 use crate::spawn::NamespaceCommand;
 use crate::{for_apt_or_dnf, is_installed};
 
@@ -142,10 +143,13 @@ fn largest_range(file: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
 }
 
 /// Removes a folder and its content; succeeds if it does not exist. Its files may belong to the subordinate ids of
-/// this user.
+/// this user, and its mount points may be immutable.
 pub fn remove_tree(folder: &Path) -> io::Result<()> {
     match fs_err::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && make_tree_mutable(folder) => {
+            fs_err::remove_dir_all(folder)
+        }
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => match id_map() {
             Some(map) => run_as_root("rm", &["-rf".as_ref(), "--".as_ref(), folder.as_os_str()], &map),
             None => Err(error),

@@ -7,8 +7,10 @@ disabled="#muster-shrink-$group"
 
 fail() { echo "$*" >&2; exit 1; }
 
+users_of() { find /proc/[0-9]*/cwd /proc/[0-9]*/fd \( -lname "$1" -o -lname "$1/*" \) 2>/dev/null | cut -d/ -f3 | sort -u | xargs; }
+
 fail_in_use() {
-    users=$(find /proc/[0-9]*/cwd /proc/[0-9]*/fd \( -lname "$1" -o -lname "$1/*" \) 2>/dev/null | cut -d/ -f3 | sort -u | xargs)
+    users=$(users_of "$1")
     fail "$1 is in use${users:+ by the processes $users}"
 }
 
@@ -78,6 +80,7 @@ mount_volume() {
     if ! is_mounted_at "$1"; then
         ! mountpoint --quiet "$1" || fail "something else is mounted at $1"
         test -e "$drop_in" || test -z "$(ls -A "$1" 2>/dev/null)" || fail "$1 contains files, which the volume would hide"
+        test -e "$drop_in" || test -z "$(users_of "$1")" || fail_in_use "$1"
     fi
     mkdir -p "$1"
     protect "$1"

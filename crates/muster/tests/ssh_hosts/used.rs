@@ -105,9 +105,11 @@ fn mounts_keep_their_files_and_the_options_that_the_file_omits() {
     };
     let before = theirs();
     describe("tmpfs, size=1m");
+    assert_says(&lab.muster("up --yes").exits(64), &["/srv/link would hide files such as /srv/real/hidden"]);
+    on_host("test ! -e /var/lib/muster-host && mv /srv/real/hidden /srv");
     let plan = lab.muster("plan --diff").success();
     assert!(!plan.stdout.contains("/srv/listed") && !plan.stdout.contains("mounted again"), "{plan}");
-    assert_says(&lab.muster("up").success(), &["hides the files that were in /srv/link"]);
+    lab.muster("up").success();
     on_host("touch /srv/link/result");
     describe("tmpfs, size=2m");
     lab.muster("up").success();
@@ -116,7 +118,7 @@ fn mounts_keep_their_files_and_the_options_that_the_file_omits() {
     assert_eq!(theirs(), before);
     assert_eq!(on_host("rm /srv/link/result && grep /srv/real /proc/mounts | grep -o 'size=[0-9]*'"), "size=2048\n");
     assert_says(&lab.muster("down --yes").success(), &["nothing is left"]);
-    assert_eq!((theirs(), on_host("ls /srv/real").as_str()), (before, "hidden\n"));
+    assert_eq!((theirs(), on_host("mv /srv/hidden /srv/real && ls /srv/real").as_str()), (before, "hidden\n"));
 }
 
 #[test]

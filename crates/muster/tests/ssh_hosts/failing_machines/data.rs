@@ -61,6 +61,25 @@ fn a_unit_waits_for_its_disk_and_starts_when_that_returns() {
 
     up(&lab, "");
     assert_eq!(ask(&lab, GUARDS), "0");
+    a_mount_hides_nothing_and_its_place_refuses_writes(&lab);
+}
+
+fn a_mount_hides_nothing_and_its_place_refuses_writes(lab: &Lab) {
+    const BOUND: &str = "filesystems: { /srv/bound: { device: /data/wiki, type: none, options: 'bind,nofail' } }";
+    const WRITE: &str = "touch /srv/bound/result && echo written";
+    lab.describe_used(&format!("{WIKI}, {BOUND}"));
+    ask(lab, "install -D /etc/hostname /srv/bound/old/thesis");
+    assert_fails(lab, "up --yes", &["would hide files such as /srv/bound/old/thesis", "nothing was changed"]);
+    ask(lab, "rm -r /srv/bound/old; systemd-run --unit job -p Type=exec --working-directory /srv/bound sleep infinity");
+    assert_fails(lab, "up --yes", &["would hide a folder that the process", "nothing was changed"]);
+    ask(lab, "systemctl stop job");
+    up(lab, BOUND);
+
+    assert_eq!(ask(lab, &format!("umount /srv/bound && echo missing; {WRITE}")), "missing");
+    up(lab, BOUND);
+    assert_eq!(ask(lab, WRITE), "written");
+    up(lab, "");
+    assert_eq!(ask(lab, &format!("ls -A /srv/bound; {WRITE}")), "written");
 }
 
 #[test]

@@ -31,6 +31,11 @@ impl Applier {
 }
 
 impl Shared {
+    /// Whether the machine was created for the cluster, and has yet to complete its first document.
+    pub(super) fn is_new_machine(&self, has_completed_document: bool) -> bool {
+        !has_completed_document && steps::undo::Ledger::of(&self.machine).is_none()
+    }
+
     fn observe(&self, request: &ObserveRequest) -> Result<Observed, ApplyRefusal> {
         let machine = self.machine.without_cache();
         let failed = |error: steps::StepError| ApplyRefusal::Journal(std::io::Error::other(error));
@@ -84,7 +89,10 @@ impl Shared {
                 continue;
             }
 
-            let forecast = steps::kinds::of(&step.kind).forecast(&machine);
+            let mut forecast = steps::kinds::of(&step.kind).forecast(&machine);
+            if self.is_new_machine(origins.recorded.is_some()) {
+                forecast.obstacles.retain(|error| !matches!(error, steps::StepError::MountHides { .. }));
+            }
             preview.notices.extend(forecast.notices);
             // A repair that fails on one node must not keep other nodes from their changes.
             if done.is_none()

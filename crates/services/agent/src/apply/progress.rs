@@ -118,6 +118,8 @@ pub(super) struct Run {
     /// The completed steps that a revert does not repair.
     pub(super) spared: Vec<StepId>,
     pub(super) offered_sources: Vec<String>,
+    /// Whether its request says that the node has completed a document before.
+    pub(super) follows_document: bool,
     /// Cancelled if another document is to be applied.
     replaced: CancellationToken,
     state: Mutex<State>,
@@ -148,6 +150,7 @@ impl Run {
             prunes: document.prunes,
             spared: Vec::new(),
             offered_sources: Vec::new(),
+            follows_document: false,
             replaced: CancellationToken::new(),
             state: Mutex::new(State { slots: slots.collect(), warnings, finished: None }),
             version: watch::Sender::new(0),

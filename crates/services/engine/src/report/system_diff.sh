@@ -121,11 +121,28 @@ other_device() {
     printf '%s\n' "$device"
 }
 
+# TARGET DEVICE, after `read_mount`: prints what a new mount would hide. The agent checks more.
+hidden_by_mount() {
+    [ -z "$mounted" ] && [ -d "$1" ] && ! is_same_file "$2" "$1" || return 0
+    case $2 in "$1"/* | overlay) return 0 ;; esac
+    folder=$(readlink -f "$1")
+    {
+        below=$folder/ awk 'index($2, ENVIRON["below"]) == 1 { print "the mount at", $2; exit }' /proc/mounts | grep . ||
+            find "$folder" ! -type d -printf 'files such as %p\n' -quit | grep . ||
+            find /proc/[0-9]*/cwd \( -lname "$folder" -o -lname "$folder/*" \) -print -quit |
+            sed 's|/proc/\([0-9]*\)/.*|a folder that the process \1 uses|'
+    } 2>/dev/null
+}
+
 # TARGET DEVICE: prints why the agent would refuse a new mount, without a path and a tab.
 refused_mount() {
     read_mount "$1"
     device=$(other_device "$1" "$2")
-    [ -z "$device" ] || printf '%s\n' "$1 is in use for $device, which the cluster has not mounted"
+    if [ -n "$device" ]; then
+        printf '%s\n' "$1 is in use for $device, which the cluster has not mounted"
+    elif hidden=$(hidden_by_mount "$1" "$2") && [ -n "$hidden" ]; then
+        printf '%s\n' "a mount at $1 would hide $hidden; stop the programs that use the folder, and rename it"
+    fi
 }
 
 # TARGET DEVICE LINE KNOWN PLAIN. KNOWN: whether the cluster has used this target, or the agent checks it.
@@ -140,8 +157,8 @@ mount_entry() {
         say "$1" "in use for $device: the mount is refused"
     elif [ -n "$mounted" ]; then
         [ "$old" = "$3" ] || [ "$existing:$5:$old" = true:true: ] || say "$1" 'is mounted again'
-    elif [ -d "$1" ] && [ -n "$(ls -A "$1")" ]; then
-        say "$1" "$2 is mounted there, and hides the files in this folder"
+    elif hidden=$(hidden_by_mount "$1" "$2") && [ -n "$hidden" ]; then
+        say "$1" "the mount would hide $hidden"
     fi
 }
 

@@ -220,6 +220,7 @@ impl Shared {
         }
         let mut run = Run::new(request.hash, &document, warnings, step_timeout);
         run.spared = spared;
+        run.follows_document = request.origins.recorded.is_some();
         run.offered_sources = request.offered_sources;
         let reload = request.reload;
         let mut state = self.lock();

@@ -124,6 +124,8 @@ pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) interrupted: bool,
     /// Whether the agent was stopped during this same step; programs that it started may still be running.
     pub(in crate::apply) left_over: bool,
+    /// Whether a mount may cover files: a boot restores the mounts, and a new machine has only the files of its image.
+    pub(in crate::apply) may_hide_files: bool,
     /// Whether the plan allows the step to remove this item.
     pub(in crate::apply) is_approved: &'a (dyn Fn(&Item) -> bool + Sync),
     /// Records which process executes the step.

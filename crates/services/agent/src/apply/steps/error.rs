@@ -61,6 +61,8 @@ pub(crate) enum StepError {
     Directory { name: String, what: &'static str },
     #[error("{point} is in use for {found}, which the cluster has not mounted")]
     MountInUse { point: String, found: String },
+    #[error("a mount at {point} would hide {what}")]
+    MountHides { point: String, what: String },
     #[error("the files in {point} exist only in memory, and another file system there would delete them")]
     FilesInMemory { point: String },
     #[error("the {account} is not created, because the directory `{service}` does not answer and may have it")]
@@ -190,6 +192,10 @@ impl StepError {
             Self::Lookup { .. } => "check that the node reaches its directory: `getent passwd NAME`",
             Self::Directory { .. } => "change it in the directory, or remove it from the file",
             Self::MountInUse { .. } => "use another mount point, or unmount it and remove its line from /etc/fstab",
+            Self::MountHides { .. } => {
+                "stop the programs that use the folder and rename it, or use another mount point; \
+                 if the folder is immutable, run `chattr -i` on it first"
+            }
             Self::FilesInMemory { .. } => "move or delete them first",
             Self::DirectoryDown { .. } => "start its service and its server, or remove it from /etc/nsswitch.conf",
             Self::Special { .. } => "pipes, sockets and devices cannot be written; remove it, or use another path",

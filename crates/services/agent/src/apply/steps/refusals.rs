@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use muster_cloudinit::Purpose;
-use muster_cloudinit::{Execution, Step, StepKind};
+use muster_cloudinit::{Absent, Execution, Step, StepKind};
 
 use crate::apply::steps::StepError;
 
@@ -30,6 +30,8 @@ fn is_lasting(error: &StepError) -> bool {
 fn may_remove(before: &Step, step: &Step, error: &StepError) -> bool {
     match (&before.kind, error) {
         (_, StepError::SudoRules { .. } | StepError::NeededPackage { .. }) => false,
+        (StepKind::Absent(Absent(path)), StepError::MountHides { point, .. }) => Path::new(path).starts_with(point),
+        (_, StepError::MountHides { .. }) => before.purpose() == Purpose::BootCommand,
         _ if before.execution() != Execution::Brief => true,
         (_, StepError::Rejected { .. }) => before.purpose() != Purpose::Setting,
         (_, StepError::Missing { path }) => {

@@ -137,6 +137,7 @@ impl Worker {
             memo: StepDetails::default(),
             interrupted: false,
             left_over: false,
+            may_hide_files: false,
             is_approved: &|_| false,
             running: &mut |_| Ok(()),
             note: &mut |_| Ok(()),

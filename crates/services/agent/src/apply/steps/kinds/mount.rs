@@ -29,12 +29,13 @@ impl Applies for Mount {
         let mut differences = if is_listed { Vec::new() } else { line_differences(FSTAB, "the line", &old, &[line]) };
 
         let target = if is_swap(self) { &self.device } else { &self.point };
-        if is_mounted(self) {
+        if is_listed && lacks_protection(machine, self)? {
+            differences.push(Difference::new(target, "refuses writes while it is not mounted"));
+        } else if is_mounted(self) {
             let is_adopted = old.is_empty() && self.has_default_options() && Ledger::of(machine).is_some();
             differences.extend(unless(is_adopted, target, "is mounted again"));
-        } else if has_files(machine, self) {
-            let text = format!("{} is mounted there, and hides the files in this folder", self.device);
-            differences.push(Difference::new(target, text));
+        } else if let Err(StepError::MountHides { what, .. }) = Ledger::on(machine).check_mount_point(self) {
+            differences.push(Difference::new(target, format!("the mount would hide {what}")));
         } else if is_listed {
             differences.push(Difference::new(target, "is mounted"));
         }
@@ -64,13 +65,21 @@ impl Applies for Mount {
 }
 
 async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Applied, StepError> {
+    let ledger = Ledger::on(context.machine);
+    if !context.may_hide_files && !is_mounted(mount) {
+        ledger.check_mount_point(mount)?;
+    }
     let mut applied = ensure_mounted(mount, context).await?;
+    let is_mounted_anew = applied.changed;
+    applied.changed |= ledger.lacks_protection(mount)?;
+    ledger.protect_mount_point(mount)?;
+
     let may_be_foreign = Ledger::of(context.machine).is_some() && mount.has_default_options();
     if !context.machine.is_live() || may_be_foreign || !applied.warnings.is_empty() {
         return Ok(applied);
     }
 
-    let earlier = context.memo.mount_flags.take().filter(|_| !applied.changed);
+    let earlier = context.memo.mount_flags.take().filter(|_| !is_mounted_anew);
     if let Some((earlier, now)) = earlier.as_ref().zip(flags(&mount.point)) {
         // Somebody may have restricted it to rescue its data, so only an approved plan takes that back.
         let strictest = as_flags(&format!("{earlier},{now}"));
@@ -158,21 +167,24 @@ async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Appl
     if is_swap(mount) {
         subprocess::succeed(context, "swapon", &["--", &mount.device]).await?;
     } else {
-        if Ledger::of(machine).is_some() && has_files(machine, mount) {
-            applied.warnings.push(format!("the mount hides the files that were in {}", mount.point));
-        }
         subprocess::succeed(context, "mount", &["--", &mount.point]).await?;
     }
     applied.changed = true;
     Ok(applied)
 }
 
-/// Fails if the mount would displace a device of others, or files that exist only in memory.
+/// Fails if the mount would hide something, or displace a device of others or files that exist only in memory.
 fn check(machine: &Machine, mount: &Mount) -> Result<(), StepError> {
     let found = fstab::read(machine)?;
     let mount = &with_kept_options(machine, mount, &found)?;
     stays_in_memory(machine, mount, &found)?;
-    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.check_mount(mount, &found))
+    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.check_mount(mount, &found))?;
+    if is_mounted(mount) { Ok(()) } else { Ledger::on(machine).check_mount_point(mount) }
+}
+
+/// A folder with files whose disk is missing may be in use instead of that disk, and stays as it is.
+fn lacks_protection(machine: &Machine, mount: &Mount) -> Result<bool, StepError> {
+    Ok(Ledger::on(machine).lacks_protection(mount)? && (is_mounted(mount) || !has_files(machine, mount)))
 }
 
 /// Whether the mount point has files in memory that the mount keeps.
@@ -203,7 +215,7 @@ fn holds(machine: &Machine, mount: &Mount, memo: &StepDetails) -> Result<bool, S
     let there = !machine.is_live() || is_mounted(mount) || may_be_absent(mount);
     let has_flags =
         memo.mount_flags.as_ref().is_none_or(|earlier| flags(&mount.point).is_none_or(|now| now == *earlier));
-    Ok(found == with_line(&found, mount) && there && has_flags)
+    Ok(found == with_line(&found, mount) && there && has_flags && !lacks_protection(machine, mount)?)
 }
 
 /// `nofail` only ignores a missing device, not other errors.

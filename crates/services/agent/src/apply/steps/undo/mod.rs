@@ -10,6 +10,7 @@ pub(crate) mod fstab;
 mod ids;
 mod items;
 pub(crate) mod ledger;
+mod mount_points;
 mod mounts;
 mod originals;
 mod records;

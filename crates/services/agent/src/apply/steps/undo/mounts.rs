@@ -139,6 +139,7 @@ impl Ledger<'_> {
     /// Returns what remains, if anything.
     pub(super) async fn undo_mount(&self, change: &MountChange) -> Result<Option<&'static str>, StepError> {
         let (machine, target) = (self.machine, change.target.as_str());
+        self.release_mount_point(target)?;
         let Some(line) = change.written.first() else { return Ok(None) };
         let text = fstab::read(machine)?;
         let found = fstab::lines_like(&text, line).concat();

@@ -75,6 +75,8 @@ impl Undoer<'_> {
             Assessment::Undo("it leaves /etc/fstab, and is unmounted unless it is in use or has files only in memory")
         } else if is_listed {
             Assessment::Undo("/etc/fstab gets its earlier line back, or none")
+        } else if self.ledger().is_protected(target)? {
+            Assessment::Undo("its folder accepts writes again while nothing is mounted there")
         } else if found.is_empty() && !mount.was_mounted {
             self.assess_folder(&self.machine.inside(target))?
         } else {
