@@ -33,11 +33,12 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     ));
     lab.muster("up").success();
     assert!(lab.try_on("guest@a1", "touch thesis") && lab.try_on("asked@a1", "true"));
+    on_host(&format!("echo '{} own' >>/home/guest/.ssh/authorized_keys", public_key(&lab)));
 
     lab.describe("hosts: [a1]");
     let plan = lab.muster("plan --diff").success();
     let expected = [
-        "guest (keys, sudo, password, group adm, group users)",
+        "guest (keys, sudo, password, group adm, group users, account)",
         "/home/guest/.ssh/authorized_keys on web-1: loses the key",
         "loses the rule asked ALL=(ALL) ALL",
         "guest loses the password",
@@ -51,6 +52,10 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     let rest = "ls /etc/sudoers.d /home/guest/thesis | grep -e muster -e thesis; grep ^guest: /etc/shadow | cut -d: -f2; id -nG guest";
     assert_eq!(on_host(rest), "/home/guest/thesis\n*\nguest\n");
     lab.muster("plan --detailed-exitcode").success();
+
+    lab.describe("hosts: [a1], users: { guest: {} }");
+    lab.muster("up --yes").success();
+    assert!(lab.try_on("guest@a1", "test -e thesis"));
 
     on_host("usermod -aG adm asked");
     lab.muster("down --yes").success();

@@ -46,7 +46,7 @@ pub(crate) enum Access {
     Expiry(i64),
     /// The step gives the account this shell, which refuses log-ins.
     Shell(String),
-    /// An account that expires when it leaves the document.
+    /// The account of a person. The node decides whether it expires when it leaves the document.
     Account,
 }
 

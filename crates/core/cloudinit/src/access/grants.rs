@@ -152,7 +152,10 @@ users: [{name: a, sudo: ALL, hashed_passwd: x, groups: [adm]}, {name: b, sudo: A
         );
         let gone = revoked(&old, &steps("users: [root, b]\ngroups: {audio: [b]}"));
         let lines: Vec<String> = gone.iter().map(Grant::line).collect();
-        assert_eq!(lines, ["a sudo", "a password", "a group adm", "b group adm", "c group staff"]);
+        assert_eq!(
+            lines,
+            ["a sudo", "a password", "a group adm", "a account", "b group adm", "c group staff", "d account"]
+        );
         assert!(grants(&old).iter().all(|grant| Grant::parse(&grant.line()).as_ref() == Some(grant)));
     }
 }

@@ -34,7 +34,7 @@ impl Barred {
                 user.ssh_authorized_keys = staying(&user.name, &user.ssh_authorized_keys);
                 if self.accounts.contains(&user.name) {
                     // Either setting would open the account again.
-                    (user.expires_day, user.expires_on_removal) = (None, false);
+                    (user.expires_day, user.has_ended) = (None, true);
                     user.sudo.clear();
                 }
                 StepKind::User(user)

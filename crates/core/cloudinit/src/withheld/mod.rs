@@ -186,7 +186,7 @@ impl Withheld {
                 Access::Membership(ended) => user.groups.retain(|group| group != ended),
                 Access::PrimaryGroup(ended) => drop(user.primary_group.take_if(|group| group == ended)),
                 Access::Expiry(day) => user.expires_day = Some(user.expires_day.unwrap_or(*day).min(*day)),
-                Access::Account => user.expires_on_removal = false,
+                Access::Account => user.has_ended = true,
                 Access::Shell(shell) => user.shell = Some(shell.clone()),
                 _ => {}
             }
@@ -281,5 +281,11 @@ mod tests {
         let old = with(r"Defaults use_pty\na ALL=ALL\nb ALL=ALL\nb ALL=!/bin/su\n");
         let left = parse_document(&with(r"Defaults use_pty\nb ALL=ALL\nb ALL=!/bin/su\n")).unwrap();
         assert_eq!(reverted(&old, &with(r"b ALL=ALL\n"), "root"), left.steps);
+    }
+
+    #[test]
+    fn only_the_owner_gets_a_removed_account_back() {
+        let returned = grants(&reverted("users: [a, b]", "", "b"));
+        assert_eq!(Vec::from_iter(returned.iter().map(crate::Grant::line)), ["b account"]);
     }
 }

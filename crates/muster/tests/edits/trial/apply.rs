@@ -290,11 +290,11 @@ impl Trial<'_> {
     }
 }
 
-/// The folder of a key, and the duty to change a password, end together with them.
+/// The folder of a key, and the duty to change a password, end together with them. A removed account expires on day 2.
 fn ends_access(change: &Difference) -> bool {
     match &change.kind {
         DifferenceKind::Missing => change.is_access() || change.fact.ends_with("/.ssh"),
-        DifferenceKind::Field { name, .. } => *name == "must_change",
+        DifferenceKind::Field { name, found, .. } => *name == "must_change" || *name == "expiry" && found == "2",
         DifferenceKind::Extra => false,
     }
 }

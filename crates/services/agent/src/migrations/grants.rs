@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use muster_cloudinit::{Grant, GrantKind, grants};
+use muster_cloudinit::{Grant, GrantKind};
 
 use super::node::Node;
-use crate::apply::steps::{StepError, grant_list, possibly_given};
+use crate::apply::steps::{StepError, given_by, grant_list, possibly_given};
 
 const FILE: &str = "apply/grants";
 
@@ -14,7 +14,8 @@ pub(super) fn start(node: &mut Node<'_>) -> Result<(), StepError> {
     let known = grant_list::whole_lines(&node.read(FILE)?.unwrap_or_default());
     // The way back leaves an empty list to an agent that keeps none.
     let is_unlisted = |grant: &Grant| !known.contains(grant) && (known.is_empty() || grant.kind == GrantKind::Account);
-    let mut unlisted: BTreeSet<Grant> = grants(&node.document()?.steps).into_iter().filter(is_unlisted).collect();
+    let mut unlisted: BTreeSet<Grant> =
+        given_by(node.machine, &node.document()?.steps).into_iter().filter(is_unlisted).collect();
     if unlisted.is_empty() {
         return Ok(());
     }
@@ -32,8 +33,17 @@ pub(super) fn add_checksum(node: &mut Node<'_>) -> Result<(), StepError> {
     node.replace(FILE, grant_list::text(&list).as_bytes())
 }
 
+/// Earlier agents have listed only the accounts with `expire_on_removal`. A damaged list is rebuilt when it is read.
+pub(super) fn add_accounts(node: &mut Node<'_>) -> Result<(), StepError> {
+    let Some(known) = node.read(FILE)?.and_then(|content| grant_list::parse(&content)) else { return Ok(()) };
+    let given = given_by(node.machine, &node.document()?.steps);
+    let mut list = known.clone();
+    list.extend(given.into_iter().filter(|grant| grant.kind == GrantKind::Account));
+    if list == known { Ok(()) } else { node.replace(FILE, grant_list::text(&list).as_bytes()) }
+}
+
 /// What the document gives beyond the last line. The lines are sorted, so that is what a truncated list lacks.
 fn lost_end(node: &Node<'_>, known: &BTreeSet<Grant>) -> Result<BTreeSet<Grant>, StepError> {
-    let given = grants(&node.document()?.steps);
+    let given = given_by(node.machine, &node.document()?.steps);
     Ok(given.into_iter().filter(|grant| known.last().is_none_or(|last| grant > last)).collect())
 }

@@ -25,8 +25,10 @@ pub struct User {
     pub default_shell: Option<String>,
     /// The ids for groups that have to be created, by name.
     pub group_ids: BTreeMap<String, u32>,
-    /// Whether the account expires when it leaves the document, and works again when it returns.
+    /// Whether the account expires when it leaves the document even if the machine had it before the cluster.
     pub expires_on_removal: bool,
+    /// Whether the account's access has ended, so that this step must not end its expiry. No document can say so.
+    pub has_ended: bool,
     pub home: Option<String>,
     pub create_home: bool,
     pub system: bool,
@@ -41,7 +43,7 @@ pub struct User {
 
 impl Declared for User {
     /// Leaves out `default_shell` and `group_ids`, which have no effect once the step is done, and
-    /// `expires_on_removal`, which is recorded as a grant.
+    /// `expires_on_removal` and `has_ended`, which are recorded as a grant.
     fn hash(&self) -> StepHash {
         let number = |value: Option<i64>| value.map(|value| value.to_string());
         Fingerprint::new("user")
@@ -95,7 +97,8 @@ impl Declared for User {
         all.extend(self.sudo.iter().cloned().map(Access::Sudo));
         all.extend(self.groups.iter().cloned().map(Access::Membership));
         all.extend(self.primary_group.clone().map(Access::PrimaryGroup));
-        all.extend(self.expires_on_removal.then_some(Access::Account));
+        let is_personal = !self.system && self.name != "root";
+        all.extend((is_personal && !self.has_ended).then_some(Access::Account));
 
         let refuses_logins = |shell: &String| shell.ends_with("/nologin") || shell.ends_with("/false");
         all.extend(self.shell.clone().filter(refuses_logins).map(Access::Shell));

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use muster_api::ApplyRequest;
 use muster_api::machine::MachineFault;
-use muster_cloudinit::{Grant, grants};
+use muster_cloudinit::Grant;
 
 use crate::apply::removal::List;
-use crate::apply::steps::StoredDocument;
 use crate::apply::steps::undo::ledger::{HOME, Ledger};
+use crate::apply::steps::{StoredDocument, given_by};
 use crate::apply::{Applier, ConfigPhase, Shared, journal};
 use crate::node::records::{DamagedRecords, Loss};
 
@@ -104,7 +104,7 @@ impl Shared {
 impl StoredDocument for Shared {
     fn given_access(&self) -> BTreeSet<Grant> {
         let run = self.lock().run.clone();
-        run.map(|run| grants(run.steps())).unwrap_or_default()
+        run.map(|run| given_by(&self.machine, run.steps())).unwrap_or_default()
     }
 
     fn has_succeeded(&self) -> bool {

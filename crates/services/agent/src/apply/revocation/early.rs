@@ -138,7 +138,7 @@ impl Shared {
             let errors = results.into_iter().filter_map(Result::err);
             problems.extend(errors.map(|error| format!("{user}: {}", error.one_line())));
         }
-        grants.revoke_others(&new.steps, &spared).await?;
+        grants.revoke_others(&new.steps, &spared, login).await?;
         marked.and(withheld).map_err(StepError::Journal)?;
         Ok(problems)
     }

@@ -9,7 +9,7 @@ mod sessions;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use muster_api::StepOutcome;
+use muster_api::{OwnerLogin, StepOutcome};
 use muster_cloudinit::{Grant, StepKind};
 
 use super::Shared;
@@ -55,7 +55,7 @@ impl Worker {
         let begun = Instant::now();
         let ends_access = self.shared.grants().ending(&self.document.steps).is_ok_and(|ending| !ending.is_empty());
         let _space = ends_access.then(|| reserve::release(&self.shared.folder));
-        let result = self.shared.grants().revoke_others(&self.document.steps, spared).await;
+        let result = self.shared.grants().revoke_others(&self.document.steps, spared, &OwnerLogin::Unknown).await;
         let duration_ms = milliseconds(begun.elapsed());
         for warning in self.shared.machine.take_warnings() {
             self.run.warn(format!("{STEP}: {warning}"));

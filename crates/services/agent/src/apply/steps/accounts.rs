@@ -18,6 +18,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(15);
 const PAUSE_FIRST: Duration = Duration::from_millis(5);
 const PAUSE_LONGEST: Duration = Duration::from_millis(500);
 
+pub(super) const PASSWD_UID: usize = 2;
 pub(super) const PASSWD_GID: usize = 3;
 pub(super) const PASSWD_GECOS: usize = 4;
 pub(super) const PASSWD_HOME: usize = 5;
@@ -201,7 +202,7 @@ impl Accounts {
                 self.passwd.set(name, index, value);
             }
         }
-        if user.expires_on_removal && self.shadow.field(name, SHADOW_EXPIRES) == Some(REMOVED_DAY) {
+        if !user.has_ended && self.shadow.field(name, SHADOW_EXPIRES) == Some(REMOVED_DAY) {
             self.shadow.set(name, SHADOW_EXPIRES, "");
         }
         self.adjust_ageing(name);

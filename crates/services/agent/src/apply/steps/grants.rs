@@ -7,10 +7,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use muster_api::OwnerLogin;
 use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of};
 
 use super::account_files::is_usable;
-use super::accounts::{Accounts, NO_PASSWORD, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today};
+use super::accounts::{
+    Accounts, NO_PASSWORD, NUMBERS, PASSWD_UID, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today,
+};
 use super::context::Machine;
 use super::directory::{look_up, unavailable_directory};
 use super::kinds::users;
@@ -37,7 +40,7 @@ pub(crate) trait StoredDocument: Sync {
 impl Grants<'_> {
     /// Before these steps run. A membership that somebody else has given is not the cluster's.
     pub(crate) fn add(&self, steps: &[Step]) -> Result<(), StepError> {
-        let (mut known, given) = (self.read()?, grants(steps));
+        let (mut known, given) = (self.read()?, given_by(self.machine, steps));
         if given.is_subset(&known) {
             return Ok(());
         }
@@ -62,7 +65,13 @@ impl Grants<'_> {
     /// What `revoke_others` would end.
     pub(in crate::apply) fn ending(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
         let given = grants(steps);
-        Ok(self.read()?.into_iter().filter(|grant| !given.contains(grant) && !grant.is_managed_by(steps)).collect())
+        let mut ending = Vec::from_iter(self.read()?);
+        ending.retain(|grant| !given.contains(grant) && !grant.is_managed_by(steps));
+        if ending.iter().any(|grant| grant.kind == GrantKind::Account) {
+            let accounts = Accounts::load(self.machine)?;
+            ending.retain(|grant| grant.kind != GrantKind::Account || is_local_person(&accounts, &grant.user));
+        }
+        Ok(ending)
     }
 
     /// After these steps have run. Returns what has ended; what cannot be revoked stays in the list, and does not stop the rest.
@@ -70,17 +79,19 @@ impl Grants<'_> {
         &self,
         steps: &[Step],
         spared: &[String],
+        login: &OwnerLogin,
     ) -> Result<Vec<Grant>, StepError> {
         let (known, given) = (self.read()?, grants(steps));
         let (mut kept, mut ended, mut failure) = (BTreeSet::new(), Vec::new(), None);
         let ending = self.ending(steps)?;
+        let revocation = Revocation { machine: self.machine, steps, ending: &ending, login };
         for grant in known.iter().cloned() {
             if spared.contains(&grant.user) {
                 kept.insert(grant);
             } else if !ending.contains(&grant) {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
-            } else if let Err(error) = revoke(self.machine, &grant, &given).await {
+            } else if let Err(error) = revocation.revoke(&grant).await {
                 let Grant { user, kind } = grant.clone();
                 failure.get_or_insert(StepError::Revoke { user, kind, reason: error.one_line() });
                 kept.insert(grant);
@@ -177,40 +188,88 @@ pub(crate) fn possibly_given(machine: &Machine, mut grants: BTreeSet<Grant>) -> 
     Ok(grants)
 }
 
-async fn revoke(machine: &Machine, Grant { user, kind }: &Grant, given: &BTreeSet<Grant>) -> Result<(), StepError> {
-    match kind {
-        GrantKind::Keys => revoke_keys(machine, user).await,
-        GrantKind::Sudo if files::read(&users::sudo_file(machine, user))?.is_none() => Ok(()),
-        GrantKind::Sudo => users::remove_sudo_file(machine, user),
-        GrantKind::Password => revoke_password(machine, user).await,
-        GrantKind::Account => expire(machine, user, given).await,
-        GrantKind::Group(group) => {
-            let _lock = lock(machine).await?;
-            let mut accounts = Accounts::load(machine)?;
-            accounts.remove_member(group, user);
-            accounts.save()?;
-            Ledger::on(machine).forget_member(group, user)
+/// What the steps give on this node. An account that the machine had before is the cluster's only if its step says so.
+pub(crate) fn given_by(machine: &Machine, steps: &[Step]) -> BTreeSet<Grant> {
+    let (ledger, accounts) = (Ledger::on(machine), Accounts::load(machine));
+    let is_foreign = |name: &str| {
+        !ledger.has_created_user(name) && accounts.as_ref().is_ok_and(|accounts| accounts.passwd.row(name).is_some())
+    };
+    let mut given = grants(steps);
+    given.retain(|Grant { user, kind }| {
+        *kind != GrantKind::Account || !is_foreign(user) || claimed_accounts(steps).any(|name| name == user)
+    });
+    given
+}
+
+fn claimed_accounts(steps: &[Step]) -> impl Iterator<Item = &String> {
+    steps.iter().filter_map(|step| match &step.kind {
+        StepKind::User(user) if user.expires_on_removal => Some(&user.name),
+        _ => None,
+    })
+}
+
+/// Neither a system account, nor one of a directory.
+fn is_local_person(accounts: &Accounts, name: &str) -> bool {
+    let uid = accounts.passwd.field(name, PASSWD_UID).and_then(|uid| uid.parse::<u32>().ok());
+    uid.is_some_and(|uid| uid >= *NUMBERS.start())
+}
+
+/// The end of the access that these steps no longer give.
+struct Revocation<'a> {
+    machine: &'a Machine,
+    steps: &'a [Step],
+    ending: &'a [Grant],
+    login: &'a OwnerLogin,
+}
+
+impl Revocation<'_> {
+    async fn revoke(&self, Grant { user, kind }: &Grant) -> Result<(), StepError> {
+        let machine = self.machine;
+        match kind {
+            GrantKind::Keys => {
+                revoke_keys(machine, user).await?;
+                let expires = self.ending.contains(&Grant { user: user.clone(), kind: GrantKind::Account });
+                if expires { Ok(()) } else { users::warn_of_other_keys(machine, user) }
+            }
+            GrantKind::Sudo if files::read(&users::sudo_file(machine, user))?.is_none() => Ok(()),
+            GrantKind::Sudo => users::remove_sudo_file(machine, user),
+            GrantKind::Password => revoke_password(machine, user).await,
+            GrantKind::Account => match self.exemption(user) {
+                Some(exemption) => {
+                    machine.warn(format!("{user} can still log in, since {exemption}"));
+                    Ok(())
+                }
+                None => expire(machine, user).await,
+            },
+            GrantKind::Group(group) => {
+                let _lock = lock(machine).await?;
+                let mut accounts = Accounts::load(machine)?;
+                accounts.remove_member(group, user);
+                accounts.save()?;
+                Ledger::on(machine).forget_member(group, user)
+            }
+        }
+    }
+
+    /// Why an account that has left does not expire.
+    fn exemption(&self, user: &str) -> Option<&'static str> {
+        let may_be_owner = match self.login {
+            OwnerLogin::None => false,
+            OwnerLogin::Account { name, .. } => name == user,
+            OwnerLogin::Unknown => may_use_sudo(self.machine, user),
+        };
+        let is_foreign = Ledger::of(self.machine).is_some_and(|ledger| !ledger.has_created_user(user));
+        if may_be_owner {
+            Some("the account may use sudo, and Muster may log in with it")
+        } else if is_foreign && claimed_accounts(self.steps).next().is_none() {
+            Some("the host had the account before, and the cluster has no users there any more")
+        } else {
+            None
         }
     }
 }
 
-async fn expire(machine: &Machine, user: &str, given: &BTreeSet<Grant>) -> Result<(), StepError> {
-    let Some(found) = machine.directory().user(user)? else { return Ok(()) };
-    let is_foreign = Ledger::of(machine).is_some_and(|ledger| !ledger.has_created_user(user));
-    let exemption = if !found.is_local {
-        Some("the account belongs to a directory")
-    } else if found.uid == 0 || may_use_sudo(machine, user) {
-        Some("the account may use sudo, and Muster may log in with it")
-    } else if is_foreign && given.iter().all(|grant| grant.kind != GrantKind::Account) {
-        Some("the host had the account before, and the cluster has no users there any more")
-    } else {
-        None
-    };
-    if let Some(exemption) = exemption {
-        machine.warn(format!("{user} can still log in, since {exemption}"));
-        return Ok(());
-    }
-
+async fn expire(machine: &Machine, user: &str) -> Result<(), StepError> {
     let _lock = lock(machine).await?;
     let mut accounts = Accounts::load(machine)?;
     let day = accounts.shadow.field(user, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());

@@ -196,7 +196,10 @@ pub(super) fn content_of(system: &System) -> Content {
 
 pub(super) fn access_of(system: &System) -> BTreeSet<Access> {
     let number = |text: &str, prefix: &str| text.strip_prefix(prefix).unwrap().parse::<usize>().unwrap();
-    let of_user = system.rights.iter().map(|right| match &right.grant.kind {
+    let of_user = system.rights.iter().filter(|right| right.grant.kind != GrantKind::Account).map(|right| match &right
+        .grant
+        .kind
+    {
         GrantKind::Keys => Access::Key(number(right.key.as_ref().unwrap(), KEY_PREFIX)),
         GrantKind::Sudo => Access::Sudo,
         GrantKind::Group(_) => Access::Membership,

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use muster_cloudinit::AuthorizedKeys;
@@ -73,16 +73,27 @@ pub(in crate::apply) fn ensure_authorized_keys(machine: &Machine, keys: &Authori
 /// Unlike a step without keys, this fails if the file cannot be read.
 pub(in crate::apply) fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
     let place = UserHome::of(machine, user)?;
-    let (path, text) = {
-        let _user = place.file_user();
-        let path = place.keys_file(machine)?;
-        let text = read(&path)?.unwrap_or_default();
-        (path, text)
-    };
+    read_keys(machine, &place)?;
+    place.authorize(machine, &[]).map(drop)
+}
+
+/// For an account that is not the cluster's, and so stays open.
+pub(in crate::apply) fn warn_of_other_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
+    if machine.directory().user(user)?.is_none() {
+        return Ok(());
+    }
+    let (path, text) = read_keys(machine, &UserHome::of(machine, user)?)?;
     if has_entries(&with_block(&text, &[])) {
         machine.warn(format!("{user} keeps the keys in {} that the cluster has not given", path.display()));
     }
-    place.authorize(machine, &[]).map(drop)
+    Ok(())
+}
+
+fn read_keys(machine: &Machine, place: &UserHome) -> Result<(PathBuf, Vec<u8>), StepError> {
+    let _user = place.file_user();
+    let path = place.keys_file(machine)?;
+    let text = read(&path)?.unwrap_or_default();
+    Ok((path, text))
 }
 
 /// Removes the cluster's keys that are not `wanted`, and adds none. A `needed` key stays.
@@ -93,10 +104,7 @@ pub(in crate::apply) fn restrict_keys(
     needed: Option<&str>,
 ) -> Result<(), StepError> {
     let place = UserHome::of(machine, user)?;
-    let text = {
-        let _user = place.file_user();
-        read(&place.keys_file(machine)?)?.unwrap_or_default()
-    };
+    let (_, text) = read_keys(machine, &place)?;
     let given = Block::find(&text).other_than(&[]);
     let given: Vec<String> = String::from_utf8_lossy(&given).lines().map(str::to_owned).collect();
 

@@ -22,7 +22,7 @@ use crate::apply::steps::undo::{Account, Ledger};
 use crate::apply::steps::{Context, Machine, StepError};
 use crate::apply::subprocess;
 pub(in crate::apply) use authorized_keys::{
-    edit_keys, ensure_authorized_keys, has_shared_keys, restrict_keys, revoke_keys,
+    edit_keys, ensure_authorized_keys, has_shared_keys, restrict_keys, revoke_keys, warn_of_other_keys,
 };
 pub(in crate::apply) use group::ensure_group;
 pub(in crate::apply) use user::{ensure_user, remove_sudo_file, restrict_sudo};
