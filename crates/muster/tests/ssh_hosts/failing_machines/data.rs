@@ -164,4 +164,11 @@ fn a_service_waits_for_its_data() {
     assert_eq!(ask(&lab, "ls -A /data"), "");
     host.attach_disk();
     wait_until("the service starts", || ask(&lab, "cat /data/wiki/starts") == "start start");
+
+    let runs = || ask(&lab, "pgrep -cfx 'sleep infinity'") != "0";
+    wait_until("the service runs", runs);
+    ask(&lab, "umount --lazy /data");
+    wait_until("the service stops", || !runs());
+    assert_eq!(ask(&lab, "ls -A /data; mount /data"), "");
+    wait_until("the service runs again", runs);
 }

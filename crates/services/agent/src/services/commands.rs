@@ -36,6 +36,8 @@ pub(super) struct Job {
     pub(super) dependents_ms: u64,
     pub(super) secrets: BTreeMap<String, String>,
     pub(super) log: PathBuf,
+    /// The script that fails unless its data is present. It exists only on nodes with declared data.
+    pub(super) data_guard: PathBuf,
 }
 
 impl Job {

@@ -111,6 +111,7 @@ fn job(context: &Context, catalog: &Catalog, name: &str) -> Job {
         dependents_ms: catalog.dependents_ms(name),
         secrets: std::collections::BTreeMap::new(),
         log: context.services.store.log(base_name(name)),
+        data_guard: context.services.applier.data_guard(),
     }
 }
 

@@ -5,6 +5,7 @@ mod address;
 mod check;
 mod clock;
 mod commands;
+mod data;
 mod discovery;
 mod driver;
 mod instance;

@@ -18,6 +18,7 @@ use nix::unistd::{Pid, getpgid};
 
 use super::clock::now;
 use super::commands::{Job, RUN_FOLDER};
+use super::data::DataWatch;
 use super::process::{End, account, finish, first_readable, is_descendant, run_script, spawn};
 use super::unit::Unit;
 use super::watchdog::{Notice, notify};
@@ -103,6 +104,7 @@ impl Supervised<'_> {
     /// Returns why the service must stop.
     fn watch(&mut self, maintenance: &AtomicBool) -> End {
         let (program, mut failures) = (&self.job.program, 0);
+        let mut data = DataWatch::default();
         let is_unsupervised = || maintenance.load(Ordering::Relaxed);
         loop {
             let mut result = self.wait(program.check_interval_ms);
@@ -119,7 +121,8 @@ impl Supervised<'_> {
             if let Err(reason) = result {
                 return reason;
             }
-            let checked = self.monitor().map(|()| self.check());
+            let checked =
+                data.check(self.job).map_err(End::Failed).and_then(|()| self.monitor()).map(|()| self.check());
             failures = if matches!(checked, Ok(Ok(()))) { 0 } else { failures + 1 };
             match checked {
                 _ if is_unsupervised() => {}

@@ -1,5 +1,6 @@
 //! The part of the agent that reports the node's data, and what other parts ask of it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +66,10 @@ impl Applier {
     /// The paths of the node's lasting data. Reads no disk.
     pub(crate) fn data_paths(&self) -> Vec<String> {
         self.shared.data.record().places().into_iter().map(|place| place.path).collect()
+    }
+
+    pub(crate) fn data_guard(&self) -> PathBuf {
+        self.shared.data.script.clone()
     }
 
     /// Fails unless the data that a service of the cluster uses is present.
