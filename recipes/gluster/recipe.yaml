@@ -30,6 +30,7 @@ files:
   /etc/systemd/system/gluster-mount.service: { template: mount.service.j2 }
   /usr/local/sbin/gluster-follow: { source: follow.sh, mode: "0755" }
   /etc/glusterfs/mount-point: { source: built-in/nfs/mount-point.sh, mode: "0755" }
+  /etc/glusterfs/place.sh: { source: built-in/nfs/place.sh }
 check: { source: check.sh }
 on_remove: |
   systemctl stop gluster-follow gluster-mount 2>/dev/null || true

@@ -1,5 +1,19 @@
 #!/bin/sh
-# Says if a client mounts the folder again.
+# Refuses a mount that would hide something, and says if a client mounts the folder again.
+
+# A node that has had this mount keeps it, even if it hides files. A revert returns to such a mount.
+check_mount_point() {
+  library=$MUSTER_NEW/files/etc/nfs-share/place.sh
+  [ "$MUSTER_REASON" != revert ] && [ -e "$library" ] || return 0
+  folder=$(cat "$MUSTER_NEW/vars/mount_point")
+  if grep -qsF "mountpoint --quiet $folder;" /etc/systemd/system/nfs-share.service; then return 0; fi
+  # shellcheck source=/dev/null
+  . "$library"
+  place_obstacle "$folder" | sed "s|.*|refuse: the shared folder at $folder would hide &; rename or free that folder, or choose another \`mount_point\`|"
+}
+
+check_mount_point
+
 [ "$MUSTER_REASON" = change ] && systemctl is-active --quiet nfs-share || exit 0
 
 settings() { sed -n 's/^server=.* folder=//p' "$1/files/etc/nfs-share/mount" 2>/dev/null; }

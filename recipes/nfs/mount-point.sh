@@ -1,11 +1,19 @@
 #!/bin/sh
-# mount-point NAME [FOLDER]: records the mount point of a recipe, and makes its former one an ordinary folder again.
+# mount-point NAME [FOLDER]: makes the mount point of a recipe refuse writes while it is not mounted, and makes its former one an
+# ordinary folder again.
 set -eu
+# shellcheck source=/dev/null
+. "${0%/*}/place.sh"
 record=/var/lib/muster/$1-mount-point
 former=$(cat "$record" 2>/dev/null) || true
 
 if [ -n "$former" ] && [ "$former" != "${2-}" ]; then
     if grep -qE "^[^ ]+ $former (nfs4?|fuse|fuse.glusterfs) " /proc/self/mounts; then umount --lazy --no-canonicalize "$former"; fi
-    chattr -i "$former" 2>/dev/null || true
+    place_attribute -i "$(place_resolved "$former")"
 fi
-if [ $# = 2 ]; then echo "$2" >"$record"; else rm -f "$record"; fi
+if [ $# = 2 ]; then
+    echo "$2" >"$record"
+    place_attribute +i "$(place_resolved "$2")"
+else
+    rm -f "$record"
+fi

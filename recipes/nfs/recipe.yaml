@@ -24,7 +24,7 @@ vars:
     type: text
     default: auto
     choices: [auto, nfs, sftp]
-    help: how clients mount it; auto uses SFTP only if their kernel has no NFS client
+    help: how clients mount it; auto uses SFTP only if their kernel has no NFS client, and asks first
 
 secrets:
   client_key: { as: ssh-key, help: authenticates clients that use SFTP }
@@ -32,6 +32,7 @@ secrets:
 
 # Clients that use SFTP cannot connect with the former keys.
 together: [/etc/nfs-share/host_key, /etc/nfs-share/client_key]
+survey: { ask: ask.sh, decide: decide.j2 }
 check: { source: check.sh }
 
 files:
@@ -87,9 +88,13 @@ roles:
       /etc/nfs-share/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/nfs-share.service: { template: mount.service.j2 }
       /etc/nfs-share/mount-point: { source: mount-point.sh, mode: "0755" }
+      /etc/nfs-share/place.sh: { source: place.sh }
     reload:
       - { name: nfs-mount-point, files: [/etc/nfs-share/mount, /etc/nfs-share/mount-point], command: "/etc/nfs-share/mount-point nfs {{ vars.mount_point }}" }
-    on_remove: rm -f /var/lib/muster/nfs-mount-point
+    on_remove: |
+      systemctl stop nfs-share 2>/dev/null || true
+      chattr -i {{ vars.mount_point }}/. 2>/dev/null || true
+      rm -f /var/lib/muster/nfs-mount-point
     units:
       nfs-share: { files: [/etc/nfs-share/mount, /etc/nfs-share/client_key, /etc/nfs-share/known_hosts] }
     health:
@@ -124,7 +129,7 @@ test:
   edits:
     - vars: { mount_point: /srv/other, protocol: sftp }
       interrupts: true
-      verify: { on: "@client", command: "mountpoint /srv/other && ! mountpoint /shared" }
+      verify: { on: "@client", command: "mountpoint /srv/other && ! mountpoint /shared && touch /shared/free && rm /shared/free" }
       undone: { on: "@client", command: "! mountpoint /srv/other" }
   upgrade_interrupts: true # clients mount the folder again
   removed: [{ on: files-1, command: grep -x stored /srv/nfs/share/kept }, { on: "@client", command: "! mountpoint /shared" }]

@@ -168,7 +168,7 @@ groups:
 }
 
 const SITE: &str = "cluster: site
-vars: { production: false, homes: local }
+vars: { production: false, homes: local, nfs/protocol: sftp }
 groups:
   head: { recipe: [slurm/head, nfs/server BASELINE], image: debian-12 }
   compute: { recipe: [slurm/compute, nfs/client BASELINE], image: debian-12, count: 2..3 }
