@@ -1,7 +1,9 @@
 #!/bin/bash
 # Saves, loads and verifies dumps of MariaDB in $MUSTER_BACKUP_FOLDER. The recipes `galera` and `slurm` both use it.
 #   save [DATABASE]    dumps this database, or all of them with the accounts
-#   load               replaces the same by the dump; accounts stay if $MUSTER_HAS_SURVIVED is set
+#   load [USER]        replaces the same by the dump; accounts stay if $MUSTER_HAS_SURVIVED is set, and are otherwise
+#                      loaded as locked, apart from USER@'%'
+#   unlock             unlocks the accounts that /var/backups/galera-unlock.sql still lists
 #   verify [SQL]       loads the dump into a temporary server in $MUSTER_SCRATCH, and runs the statement there
 set -euo pipefail
 umask 077
@@ -9,6 +11,8 @@ databases=${MUSTER_BACKUP_FOLDER-}/databases.sql
 accounts=${MUSTER_BACKUP_FOLDER-}/accounts.sql
 grants=${MUSTER_BACKUP_FOLDER-}/grants.sql
 connection=()
+unlocking=/var/backups/galera-unlock.sql
+warning=/run/muster/warnings/galera-accounts
 
 # These belong to the installation of each node.
 own_databases="'information_schema', 'performance_schema', 'mysql', 'sys', '#mysql50#lost+found'"
@@ -84,8 +88,27 @@ load_grants() {
   if grep '^ERROR' <<<"$output" | grep -vE '^ERROR (1146|1054|1305) ' >&2; then exit 1; fi
 }
 
-import() {
-  [ ! -e "$accounts" ] || sql < "$accounts"
+# lock_accounts USER: nothing tells which accounts were dropped since the dump, so an administrator has to choose those that return.
+lock_accounts() {
+  local open="FROM mysql.user JOIN mysql.global_priv USING (user, host) WHERE NOT ($own_accounts) AND is_role = 'N'
+    AND NOT (user = '$1' AND host = '%') AND NOT JSON_CONTAINS(priv, '{\"account_locked\": true}')"
+  local statements
+  statements=$(sql --execute "SELECT CONCAT('ALTER USER ', $account, ' ACCOUNT UNLOCK;') $open")
+  [ -n "$statements" ] || return 0
+  mkdir -p "${unlocking%/*}" "${warning%/*}"
+  echo "$statements" > $unlocking
+  sed 's/ UNLOCK;$/ LOCK;/' $unlocking | sql
+  printf '%s\n' "the restore has locked the accounts of the backup, since some may have been dropped after it" \
+    "delete the lines of such accounts from $unlocking, and run \`/etc/mysql/galera-dump unlock\` on this node" > $warning
+}
+
+unlock() {
+  [ -e $unlocking ] || fail "no restore has locked accounts on this node"
+  sql < $unlocking
+  rm -f $unlocking $warning
+}
+
+import_data() {
   sql < "$databases"
   [ ! -e "$grants" ] || load_grants
 }
@@ -102,8 +125,12 @@ load() {
   if [ -n "${MUSTER_HAS_SURVIVED-}" ]; then
     sql < "$databases"
   else
-    [ ! -e "$accounts" ] || drop_accounts
-    import
+    if [ -e "$accounts" ]; then
+      drop_accounts
+      sql < "$accounts"
+      lock_accounts "${1-}"
+    fi
+    import_data
   fi
 }
 
@@ -124,11 +151,13 @@ verify() {
     if ! kill -0 $server 2> /dev/null || ((SECONDS > 600)); then fail "the temporary server does not start: $(grep -m 1 ERROR log)"; fi
     sleep 0.2
   done
-  import
+  [ ! -e "$accounts" ] || sql < "$accounts"
+  import_data
   [ $# = 0 ] || sql --execute "$1"
 }
 
 case ${1-} in
   save | load | verify) : "${MUSTER_BACKUP_FOLDER:?}"; "$@" ;;
+  unlock) unlock ;;
   *) sed -n 's/^#   //p' "$0" >&2; exit 64 ;;
 esac

@@ -27,7 +27,7 @@ data:
       done
       mariadb -Nse "SELECT DISTINCT CONCAT('the account ', user) FROM mysql.user WHERE user NOT IN ('', 'root', 'mysql', 'mariadb.sys', 'PUBLIC', 'debian-sys-maint')" 2>/dev/null || true
     save: /etc/mysql/galera-dump save
-    load: /etc/mysql/galera-dump load && mariadb < /etc/mysql/database.sql
+    load: /etc/mysql/galera-dump load {{ vars.database }} && mariadb < /etc/mysql/database.sql
     verify: /etc/mysql/galera-dump verify
     identity: mariadb -Nse 'SHOW STATUS LIKE "wsrep_cluster_state_uuid"' | cut -f 2 | grep '[1-9a-f]'
     secrets: [password, ca]
@@ -120,14 +120,19 @@ test:
         yes 'BEGIN; UPDATE debit SET amount = amount - 1; UPDATE credit SET amount = amount + 1; COMMIT; DO SLEEP(0.02);' |
           head -n 200 | mariadb 'the bank'
     verify:
-      on: "@db"
-      command: |
-        MYSQL_PWD=ledger mariadb -h "$(hostname)" -u clerk 'the bank' -Nse 'SELECT total FROM balance' | grep -x 0
-        mariadb 'the bank' -Nse "SELECT content = REPEAT(x'00ff', 5000000) FROM files" | grep -x 1
-        test -z "$(mariadb -Nse "SHOW DATABASES LIKE 'later'")"
-        # Either the account from before the change, or the one from after it.
-        users=$(mariadb -Nse "SELECT user FROM mysql.user WHERE user IN ('guest', 'later')")
-        if [ -e /root/changed ]; then test "$users" = later; else test "$users" = guest; fi
+      # After the loss of the cluster, the accounts of the backup wait for an administrator.
+      - on: "@db"
+        command: |
+          test -e /var/backups/galera-unlock.sql || exit 0
+          mariadb -h "$(hostname)" -u guest -e 'DO 1' 2>&1 | grep locked && /etc/mysql/galera-dump unlock
+      - on: "@db"
+        command: |
+          MYSQL_PWD=ledger mariadb -h "$(hostname)" -u clerk 'the bank' -Nse 'SELECT total FROM balance' | grep -x 0
+          mariadb 'the bank' -Nse "SELECT content = REPEAT(x'00ff', 5000000) FROM files" | grep -x 1
+          test -z "$(mariadb -Nse "SHOW DATABASES LIKE 'later'")"
+          # Either the account from before the change, or the one from after it.
+          users=$(mariadb -Nse "SELECT user FROM mysql.user WHERE user IN ('guest', 'later')")
+          if [ -e /root/changed ]; then test "$users" = later; else test "$users" = guest; fi
     change:
       - { on: db-2, command: "mariadb -e 'CREATE DATABASE later; CREATE USER later; DROP USER guest; DELETE FROM app.t'" }
       - { on: "@db", command: touch /root/changed }
