@@ -478,6 +478,8 @@ features:
       - { what: "{{ 'the exports and locks of NFS' ~ let.if_nfs if let.serves_nfs }}" }
     files:
       /usr/local/lib/slurm/share.sh: { source: built-in/nfs/share.sh }
+      /usr/local/lib/slurm/place.sh: { source: built-in/nfs/place.sh }
+      /usr/local/lib/slurm/homes.sh: { source: lib/homes.sh }
       /usr/local/sbin/slurm-shares: { source: bin/slurm-shares.sh, mode: "0755" }
       /etc/slurm/shares: { template: conf/shares.j2 }
       /etc/slurm/shares.key: { template: conf/shares.key.j2, mode: "0600", needed_by_data: false }

@@ -53,6 +53,7 @@ fault() {
   for gpu in $gpus; do [ -e "$gpu" ] || echo "the GPU $gpu is missing"; done
   [ "$(getconf _NPROCESSORS_ONLN)" -ge "$cpus" ] || echo "it has fewer than $cpus processors"
   awk -v had="$memory_gb" '$1 == "MemTotal:" && int($2 / 1048576) + 1 < int(had * 0.97) { print "it has less than", had, "GiB of memory" }' /proc/meminfo
+  if [ -s /run/slurm-shares/local_homes ]; then echo "it has local homes for $(xargs < /run/slurm-shares/local_homes)"; fi
 
   [ "$production" = yes ] || return 0
   if systemctl is-enabled --quiet slurm-shares 2> /dev/null && ! said=$(slurm-shares check 2>&1); then

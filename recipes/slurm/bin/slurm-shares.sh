@@ -1,5 +1,6 @@
 #!/bin/sh
-# Exports or mounts the folders of /etc/slurm/shares. Nothing is ever mounted over files.
+# Exports or mounts the folders of /etc/slurm/shares. Nothing is ever mounted over files, or over a folder in use.
+# Of /home, only the homes of Slurm's users are exported.
 # slurm-shares start:        applies the settings in the unit, and waits for the server.
 # slurm-shares check [PATH]: whether all folders, or the one with this path, are in place and answer.
 # slurm-shares wait:         ends when all folders are mounted, so that no job writes to the local disk instead.
@@ -12,12 +13,22 @@ protocol='' server='' is_server='' is_head='' users='' clients='' client_key='' 
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/share.sh
 # shellcheck source=/dev/null
+. /usr/local/lib/slurm/place.sh
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/homes.sh
+# shellcheck source=/dev/null
 . /usr/local/lib/slurm/host.sh
 run=/run/slurm-shares
 exports=/etc/exports.d/slurm.exports
 warning=/run/muster/warnings/slurm-homes
 # /home itself stays local, so that administrators can log in without the server. Each home is mounted from here.
 homes=$run/home
+# The users whose homes this node exports. Former users stay, since their jobs continue.
+exported_users=/var/lib/slurm/exported-users
+# Clients can mount /home by NFS only if something below it is exported.
+placeholder=/home/.slurm-no-homes
+# The folders that refuse writes while their mount is missing.
+protected=/var/lib/slurm/protected-folders
 
 load() {
   # shellcheck source=/dev/null
@@ -45,16 +56,61 @@ update() {
   mv "$1.new" "$1"
 }
 
+is_protected() { grep -qsxF "$1" $protected; }
+
+# protect FOLDER…
+protect() {
+  new=$(for folder; do is_protected "$folder" || echo "$folder"; done)
+  [ -n "$new" ] || return 0
+  echo "$new" >> $protected
+  # shellcheck disable=SC2086
+  place_attribute +i $new
+}
+
+# release FOLDER…
+release() {
+  [ $# -gt 0 ] && [ -e $protected ] || return 0
+  place_attribute -i "$@"
+  grep -vxF "$(printf '%s\n' "$@")" $protected | update $protected
+}
+
+# Prints the protected folders that the node no longer mounts.
+former_places() {
+  [ -e $protected ] || return 0
+  mounted_folders=$(echo "$folders" | while read -r path source _; do
+    is_served "$source" || [ "$source" = host ] || echo "$path"
+  done)
+  while read -r folder; do
+    case $folder in /home/*/*) top=$folder ;; /home/*) top=/home ;; *) top=$folder ;; esac
+    echo "$mounted_folders" | grep -qxF -e "$folder" -e "$top" || echo "$folder"
+  done < $protected
+}
+
+# Prints the homes to export. The accounting is asked once a minute.
+exported_homes() {
+  {
+    cat $exported_users 2> /dev/null
+    listed_users
+    if [ -z "$(find $run/accounting.asked -mmin -1 2> /dev/null)" ]; then touch $run/accounting.asked && accounted_users; fi
+  } | grep -x '[A-Za-z0-9_][A-Za-z0-9_.@-]*' | sort -u | update $exported_users
+  while read -r name; do
+    if [ -d "/home/$name" ] && [ ! -L "/home/$name" ]; then echo "/home/$name"; fi
+  done < $exported_users
+}
+
 serve() {
   served=$(echo "$folders" | while read -r path source mode _; do
     is_served "$source" || continue
     [ -d "$path" ] || install -d -m "$mode" "$path"
     echo "$path"
   done)
+  exported=$(for path in $served; do
+    if [ "$path" = /home ]; then create_homes /home >&2; exported_homes; else echo "$path"; fi
+  done)
   # What the node no longer serves, or serves in the other way, must not stay open to former clients.
   if [ "$protocol" = sftp ] && [ -n "$served" ]; then
     serve_sftp
-    served=
+    served='' exported=''
   elif [ -e $run/sshd.pid ]; then
     kill "$(cat $run/sshd.pid)"
     rm -f $run/sshd.pid
@@ -65,30 +121,61 @@ serve() {
 serve_nfs() {
   [ -n "$served" ] || [ -e $exports ] || return 0
   mkdir -p ${exports%/*}
+  if echo "$served" | grep -qx /home && ! echo "$exported" | grep -q '^/home/'; then
+    install -d -m 0 $placeholder
+    exported="$exported $placeholder"
+  fi
   # A line without clients would export to everybody. `secure` accepts only ports that need root.
-  if for path in $served; do
+  if for path in $exported; do
+    # A folder that a restore has replaced has to be exported again.
+    stat -c '# inode %i' "$path"
     for client in $clients; do echo "$path $client(rw,sync,secure,no_root_squash,no_subtree_check)"; done
   done | update $exports || [ ! -e $run/exported ]; then
     rm -f $run/exported
     systemctl enable --now --quiet nfs-server || fail "the NFS server does not start; without one, set \`shared_protocol: sftp\`"
     exportfs -r || fail "the folders cannot be exported"
     touch $run/exported
+    grep -qF $placeholder $exports || rmdir $placeholder 2> /dev/null || true
   fi
+}
+
+# show_by_sftp FOLDER PLACE: clients can create links in the folders of $run/export.
+show_by_sftp() {
+  [ ! -L "$2" ] || rm "$2"
+  is_mounted "$2" || mount --bind --make-private --mkdir "$1" "$2"
+}
+
+# If all of /home is exported, single homes take its place in one step, since jobs look their files up by name.
+narrow_sftp_homes() {
+  is_mounted $run/export/home || return 0
+  mkdir -p $run/export/.home
+  for path in $exported; do
+    case $path in /home/*) show_by_sftp "$path" "$run/export/.${path#/}" || return ;; esac
+  done
+  umount --lazy $run/export/home && mv -T $run/export/.home $run/export/home
 }
 
 serve_sftp() {
   install -d -m 755 $run/export /run/sshd
+  if echo "$served" | grep -qx /home; then
+    mkdir -p $run/export/home
+    narrow_sftp_homes || exit
+  fi
   awk -v top=$run/export/ 'index($5, top) == 1 { print substr($5, length(top)) }' /proc/self/mountinfo | while read -r path; do
-    case "$(echo "$served" | tr '\n' ' ')" in "$path "* | *" $path "*) ;; *) umount --lazy "$run/export$path" ;; esac
+    # A mount follows its folder when a restore moves that aside.
+    # shellcheck disable=SC3013
+    if echo "$exported" | grep -qxF "$path" && [ "$path" -ef "$run/export$path" ]; then continue; fi
+    umount --lazy "$run/export$path" && rmdir "$run/export$path"
   done
-  for path in $served; do
-    is_mounted "$run/export$path" || mount --bind --make-private --mkdir "$path" "$run/export$path" || exit
-  done
+  for path in $exported; do show_by_sftp "$path" "$run/export$path" || exit; done
   for client in $clients; do echo "restrict,from=\"$client\" $client_key"; done | update $run/authorized_keys
   kill -0 "$(cat $run/sshd.pid 2> /dev/null)" 2> /dev/null ||
     share_serve_sftp 2051 $run/export /etc/slurm/shares.key $run/authorized_keys -o PidFile=$run/sshd.pid 9>&- ||
     fail "the SFTP server does not start"
 }
+
+# A process that waits in the place of a missing mount could not write there.
+is_in_use() { ! is_protected "$1" && [ -n "$(place_processes "$1")" ]; }
 
 # attach PATH SOURCE OPTIONS
 attach() {
@@ -96,6 +183,7 @@ attach() {
   if is_mounted "$target"; then fail "$1 is a mount point already; unmount it, or remove it from \`shared\`"; fi
   is_empty "$target" || fail "$1 has files on this node, which the shared folder would hide; move them to its server"
   [ ! -L "$target" ] || fail "$1 is a symbolic link on this node; remove it"
+  if is_in_use "$target"; then fail "processes use $1 on this node, which the shared folder would hide; end them"; fi
   mkdir -p "$target"
   case $2 in
   /*)
@@ -127,7 +215,7 @@ detach() {
     for record in "$run"/homes/*; do
       if [ -s "$record" ]; then rmdir "/home/${record##*/}"; fi
     done
-    rm -rf $run/homes $warning
+    rm -rf $run/homes $run/local_homes $warning
   fi
   for point in "$(target_of "$1")" "$run/sftp/$(echo "$1" | tr / :)"; do
     if is_mounted "$point"; then umount --lazy --no-canonicalize "$point"; fi
@@ -143,9 +231,8 @@ is_unused() {
 
 # create_homes FOLDER: for the users of Slurm. A server that refuses root has to have them already.
 create_homes() {
-  # shellcheck disable=SC2086
-  { printf '%s\n' $users; cut -d ' ' -f 1 /var/lib/slurm/members 2> /dev/null; } | while read -r name; do
-    if [ -z "$name" ] || [ -e "$1/$name" ] || [ "$(getent passwd "$name" | cut -d : -f 6)" != "/home/$name" ]; then continue; fi
+  listed_users | with_usual_home | while read -r name; do
+    [ ! -e "$1/$name" ] || continue
     new=$(mktemp -d "$1/.new.XXXXXX" 2> /dev/null) || continue
     { cp -RP /etc/skel/. "$new" && chown -hR "$name:" "$new" && mv -T "$new" "$1/$name"; } || rm -rf "$new"
   done
@@ -168,8 +255,22 @@ detach_replaced_homes() {
   done
 }
 
+# For the homes of others than Slurm's users, which the server may cease to export.
+detach_withdrawn_homes() {
+  offered=$(timeout -s KILL 5 ls "$homes") || return 0
+  for name in $(mounted_homes); do
+    if [ ! -e "$run/homes/$name" ] || printf '%s\n' "$offered" "$slurm_users" | grep -qxF "$name"; then continue; fi
+    umount --lazy --no-canonicalize "/home/$name" || continue
+    release "/home/$name"
+    if [ -s "$run/homes/$name" ]; then rmdir "/home/$name"; fi
+    rm "$run/homes/$name"
+  done
+}
+
 attach_homes() {
   mkdir -p $run/homes "${warning%/*}"
+  slurm_users=$(listed_users | with_usual_home)
+  detach_withdrawn_homes
   detach_replaced_homes
   mounted=" $(mounted_homes | tr '\n' ' ')"
   for home in "$homes"/*; do
@@ -181,9 +282,21 @@ attach_homes() {
     if ! is_empty "/home/$name"; then
       case $users in *" $name "*) is_unused "$name" || continue ;; *) continue ;; esac
     fi
+    if [ -e "/home/$name" ] && is_in_use "/home/$name"; then continue; fi
     if [ -e "/home/$name" ]; then : > "$run/homes/$name"; else echo created > "$run/homes/$name" && mkdir "/home/$name"; fi
     mount --bind "$home" "/home/$name" && mounted="$mounted$name "
   done
+  # Mount points that were created for the mount are removed with it.
+  # shellcheck disable=SC2046
+  protect $(for name in $mounted; do if [ -e "$run/homes/$name" ] && [ ! -s "$run/homes/$name" ]; then echo "/home/$name"; fi; done)
+  report_local_homes
+}
+
+# slurm-health keeps jobs off a node on which a user of Slurm has another home than on the server.
+report_local_homes() {
+  for name in $slurm_users; do
+    case $mounted in *" $name "*) ;; *) [ ! -e "/home/$name" ] || echo "$name" ;; esac
+  done | update $run/local_homes
   local_homes=
   for name in $users $(ls /home); do
     case "$mounted$local_homes " in *" $name "*) continue ;; esac
@@ -192,7 +305,7 @@ attach_homes() {
     local_homes="$local_homes $name"
   done
   if [ -z "$local_homes" ]; then rm -f $warning; return; fi
-  printf '%s\n' "these homes are not shared, since they have files on the node or are missing or have another owner on the server:$local_homes" \
+  printf '%s\n' "these homes are not shared, since they are in use on the node or are missing or have another owner on the server:$local_homes" \
     "copy the files to the home on the server, and rename the folder in /home of the node" > $warning
 }
 
@@ -216,7 +329,7 @@ has_lost_server() {
 apply() (
   load
   install -d -m 700 $run
-  mkdir -p $run/mounted
+  mkdir -p $run/mounted ${protected%/*}
   exec 9> $run/lock
   flock 9
   for record in "$run"/mounted/*; do
@@ -232,15 +345,14 @@ apply() (
     fi
   done
   # shellcheck disable=SC2046
+  release $(former_places)
+  # shellcheck disable=SC2046
   selinux_require slurm $(selinux_settings)
   serve
   echo "$folders" | {
     status=0
     while read -r path source mode options machine; do
-      if is_served "$source"; then
-        if [ "$path$is_head" = /homeyes ]; then create_homes /home; fi
-        continue
-      fi
+      if is_served "$source"; then continue; fi
       if [ "$source" = host ]; then
         if [ "$is_head" = yes ] && has_shared_home && timeout -s KILL 5 stat -f /home > /dev/null; then create_homes /home; fi
         continue
@@ -249,8 +361,10 @@ apply() (
         (attach "$path" "$source" "$options") < /dev/null || { status=1; continue; }
         echo "$path $source $mode $options $machine" > "$(record_of "$path")"
       fi
-      if [ "$path" = /home ] && timeout -s KILL 5 stat -f $homes > /dev/null; then
-        if [ "$is_head" = yes ]; then create_homes $homes; fi
+      if [ "$path" != /home ]; then
+        protect "$path"
+      elif timeout -s KILL 5 stat -f $homes > /dev/null; then
+        if [ "$is_head" = yes ] && [ "$source" != - ]; then create_homes $homes; fi
         attach_homes
       fi
     done
@@ -315,7 +429,11 @@ stop() {
   if [ -e $exports ]; then
     rm -f $exports $run/exported
     exportfs -r
+    rmdir $placeholder 2> /dev/null
   fi
+  # shellcheck disable=SC2046
+  release $(cat $protected 2> /dev/null)
+  rm -f $protected
   selinux_require slurm
 }
 

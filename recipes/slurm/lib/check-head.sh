@@ -151,6 +151,8 @@ check_settings() {
   fi
   if grep -qsx production=yes "$old/settings" && grep -qsx production=no "$new/settings"; then
     name_jobs "interrupts_work: the end of \`production\` may end the jobs" ''
+  elif grep -qsx production=no "$old/settings" && grep -qsx production=yes "$new/settings"; then
+    name_jobs "interrupts_work: \`production\` reserves and limits memory, so these waiting jobs may never start, or be ended:" '' -t PD
   elif ! changes production && changes_setting ProctrackType; then
     name_jobs "interrupts_work: ProctrackType changes, which may end the jobs" '' -t R,S
   fi
@@ -165,9 +167,12 @@ check_folders() {
   state=$(setting StateSaveLocation < "$work/old")
   mounts_of "$old/shares" | grep -vxF "$(mounts_of "$new/shares")" | while read -r path _; do
     case $state/ in "$path"/*) echo "refuse: the jobs are in $state; remove only \`state_folder\` first, and change $path in a later run" ;; esac
-    name_jobs "interrupts_work: unmounts $path under the jobs" '' -t R,S
+    name_jobs "interrupts_work: unmounts $path under the jobs" ''
     echo "warning: the content of $path stays on its present server"
   done
+  if ! mounts_of "$old/shares" | grep -q '^/home ' && mounts_of "$new/shares" | grep -q '^/home '; then
+    name_jobs "interrupts_work: the homes on the compute nodes are replaced by shared ones under the jobs" '' -t R,S
+  fi
 }
 
 # The installed slurm.conf may be one that Slurm cannot read, or one whose included files are not there yet.

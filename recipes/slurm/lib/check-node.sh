@@ -45,7 +45,7 @@ check_removed_users() {
     if ! getent -s files passwd "$user" > /dev/null; then
       echo "warning: $user can log in until the directory ends that"
     elif sudo -nlU "$user" /bin/sh > /dev/null 2>&1; then
-      echo "warning: $user can still log in, unless this edit also ends the right to use sudo; \`chage -E 1 $user\` locks the account"
+      echo "warning: $user may use sudo, so the account stays open if Muster may log in with it; \`chage -E 1 $user\` locks the account"
     else
       echo "warning: the account $user expires, which ends its log-ins; its jobs and files stay"
     fi
@@ -57,33 +57,66 @@ has_own_keys() {
   grep -so 'AAAA[^ ]*' "/home/$1/.ssh/authorized_keys" | grep -qvxF "$(grep -so 'AAAA[^ "]*' "$MUSTER_OLD/vars/users")"
 }
 
-check_homes() {
-  if findmnt -rno FSTYPE -T /home | grep -qE '^(nfs|autofs|cifs|ceph|lustre|gpfs|beegfs|fuse)'; then
-    echo "refuse: /home already comes from a server, which the shared homes would hide; unmount it, or set \`homes: local\` and do not list it under \`shared\`"
-    return
-  fi
-  [ "$1" = client ] || return 0
-  for user in $(users_of "$new/people"); do
-    if [ -d "/home/$user" ] && ! mountpoint -q "/home/$user" && { has_own_keys "$user" || has_own_files "$user"; }; then
-      echo "warning: /home/$user is in use here, so it is not shared; copy its files to the server of the homes, and rename it"
+check_home_source() {
+  findmnt -rno FSTYPE -T /home | grep -qE '^(nfs|autofs|cifs|ceph|lustre|gpfs|beegfs|fuse)' || return 0
+  echo "refuse: /home already comes from a server, which the shared homes would hide; unmount it, or set \`homes: local\` and do not list it under \`shared\`"
+}
+
+# refuse_if_used FOLDER: a process that waits in the place of a missing mount could not write there.
+refuse_if_used() {
+  if grep -qsxF "$1" /var/lib/slurm/protected-folders; then return 0; fi
+  processes=$(place_processes "$1")
+  [ -n "$processes" ] || return 0
+  jobs=$(for process in $processes; do grep -az '^SLURM_JOB_ID=' "/proc/$process/environ" | tr -cd '0-9' && echo; done 2> /dev/null | sort -nu | xargs)
+  if [ -n "$jobs" ]; then used_by="the jobs $jobs"; else used_by="the processes $processes"; fi
+  echo "refuse: the shared folder would hide $1 from $used_by; wait for them, or end them"
+}
+
+# A job would find other files here than on the other nodes.
+check_local_homes() {
+  # Accounts that the node lacks have no home yet.
+  for user in $(listed_users | with_usual_home); do
+    if [ ! -d "/home/$user" ] || grep -qF " /home/$user " /proc/self/mounts; then continue; fi
+    if has_own_keys "$user" || has_own_files "$user"; then
+      echo "refuse: /home/$user has files or keys here, so it cannot be shared; copy them to the server of the homes, and rename the folder, unless Muster logs in with that account"
+    else
+      refuse_if_used "/home/$user"
     fi
   done
 }
 
+# Asks if this server exports all of /home now.
+check_exported_homes() {
+  if grep -qs '^/home ' /etc/exports.d/slurm.exports; then
+    echo "interrupts_work: exports each home by itself, which closes the files that jobs and log-ins on other nodes have open in their homes"
+  elif ! grep -qF ' /run/slurm-shares/export/home ' /proc/self/mounts; then
+    return 0
+  fi
+  others=$(find /home -mindepth 1 -maxdepth 1 -type d ! -name lost+found ! -name '.*' -printf '%f\n' |
+    grep -vxF "$(listed_users; accounted_users)" | sort | xargs)
+  [ -z "$others" ] || echo "interrupts_work: other nodes lose these folders of /home, which belong to no user of Slurm: $others"
+}
+
+# check_folders yes|no: whether the folders or the users change.
 check_folders() (
   folders='' is_server=''
   # shellcheck source=/dev/null
   . "$new/shares"
+  # shellcheck source=/dev/null
+  . "${0%/*}/homes.sh"
+  # shellcheck source=/dev/null
+  . "${0%/*}/place.sh"
   echo "$folders" | while read -r path source _; do
     if [ -z "$path" ] || [ "$source" = host ]; then continue; fi
-    side=client
-    if [ "$is_server$source" = yes- ]; then side=server; fi
-    if [ -e "/run/slurm-shares/mounted/$(echo "$path" | tr / :)" ]; then
-      [ "$path" != /home ] || check_homes $side
-    elif [ "$path" = /home ]; then
-      check_homes $side
-    elif [ $side = client ] && [ -n "$(timeout -s KILL 5 ls -A "$path" 2> /dev/null | head -n 1)" ]; then
+    if [ "$path" = /home ]; then
+      [ "$1" = no ] || check_home_source
+      if [ "$is_server$source" = yes- ]; then check_exported_homes; else check_local_homes; fi
+    elif [ "$1" = no ] || [ "$is_server$source" = yes- ] || [ -e "/run/slurm-shares/mounted/$(echo "$path" | tr / :)" ]; then
+      continue
+    elif [ -n "$(timeout -s KILL 5 ls -A "$path" 2> /dev/null | head -n 1)" ]; then
       echo "refuse: $path has files on this node, which the shared folder would hide; move them to its server"
+    else
+      refuse_if_used "$path"
     fi
   done
 )
@@ -132,9 +165,11 @@ check_removed_users
 check_protocol
 check_job_tmp
 
+are_folders_changed=no
 if ! cmp -s "$old/people" "$new/people" || [ "$(folders_of "$old/shares")" != "$(folders_of "$new/shares")" ]; then
   check_ids
-  [ ! -e "$new/shares" ] || check_folders
+  are_folders_changed=yes
 fi
+[ ! -e "$new/shares" ] || check_folders $are_folders_changed
 if [ -e "$old/hardware" ] && [ -e "$new/hardware" ]; then check_hardware; fi
 [ "$MUSTER_REASON" != install ] || check_foreign_jobs

@@ -58,12 +58,18 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     let file = SMALL.replace("vars:\n", SETTINGS);
     assert_says(&up(&sandbox, &file).exits(1).unwrapped(), "/scratch has files on this node");
     as_root(&sandbox, "compute-2", "grep old /scratch/result; rm /scratch/result").success();
-    assert_says(&up(&sandbox, &file).success().unwrapped(), "compute-1: /home/student is in use here");
-    as_root(&sandbox, "compute-1", "touch /tmp/go; grep text /home/student/thesis").success();
+    assert_says(&up(&sandbox, &file).exits(1).unwrapped(), "/home/student has files or keys here");
+    as_root(&sandbox, "compute-1", "mv /home/student/thesis /root").success();
+    assert_says(&up(&sandbox, &file).success().unwrapped(), "these waiting jobs may never start, or be ended: 2");
+    as_root(&sandbox, "compute-1", "touch /tmp/go; mountpoint /home/student").success();
     wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
     let status = sandbox.muster(&["status"]);
     assert_says(&status.unwrapped(), "compute-[1-2]: Slurm does not confine jobs");
-    assert_says(&status.unwrapped(), "compute-1: these homes are not shared");
+
+    as_root(&sandbox, "head-1", "useradd -m keeper && slurm-shares apply").success();
+    assert_eq!(as_root(&sandbox, "compute-1", "ls /run/slurm-shares/home | xargs").success().stdout, "student tutor\n");
+    as_root(&sandbox, "compute-1", "unshare -m sh -c 'umount -l /home/student && ! touch /home/student/lost'")
+        .success();
 
     let job = "srun -w compute-2 sh -ec 'mkdir own; echo shared > own/file; ! ls /home/tutor'; stat -c %U own/file";
     assert_eq!(as_student(&sandbox, "head-1", job).success().stdout, "student\n");

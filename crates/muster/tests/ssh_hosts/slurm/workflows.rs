@@ -60,7 +60,7 @@ fn research_workflows_run_in_homes_of_the_head_and_of_another_server() {
         systemctl restart nfs-server; hostname -I";
     let source = format!("{}:/srv/homes", site.hosts.run("n-3", export).split_whitespace().next().unwrap());
     site.write(&file.replace("vars:\n", &format!("vars:\n  shared: [{{ path: /home, from: '{source}' }}]\n")));
-    assert_says(&site.muster("plan").success(), &["/home/student is in use here"]);
+    assert_says(&site.muster("up").exits(1), &["/home/student has files or keys here"]);
     site.until("squeue -h", "");
     site.hosts.run("n-1", "mv /home/student /srv/former");
     site.muster("up").success();
