@@ -65,21 +65,21 @@ fn a_unit_waits_for_its_disk_and_starts_when_that_returns() {
 }
 
 fn a_mount_hides_nothing_and_its_place_refuses_writes(lab: &Lab) {
-    const BOUND: &str = "filesystems: { /srv/bound: { device: /data/wiki, type: none, options: 'bind,nofail' } }";
-    const WRITE: &str = "touch /srv/bound/result && echo written";
-    lab.describe_used(&format!("{WIKI}, {BOUND}"));
-    ask(lab, "install -D /etc/hostname /srv/bound/old/thesis");
-    assert_fails(lab, "up --yes", &["would hide files such as /srv/bound/old/thesis", "nothing was changed"]);
-    ask(lab, "rm -r /srv/bound/old; systemd-run --unit job -p Type=exec --working-directory /srv/bound sleep infinity");
+    const MOUNT: &str = "filesystems: { /srv/work: { device: work, type: tmpfs } }";
+    const WRITE: &str = "touch /srv/work/result && rm /srv/work/result && echo written";
+    lab.describe_used(&format!("{WIKI}, {MOUNT}"));
+    ask(lab, "install -D /etc/hostname /srv/work/old/thesis");
+    assert_fails(lab, "up --yes", &["would hide files such as /srv/work/old/thesis", "nothing was changed"]);
+    ask(lab, "rm -r /srv/work/old; systemd-run --unit job -p Type=exec --working-directory /srv/work sleep infinity");
     assert_fails(lab, "up --yes", &["would hide a folder that the process", "nothing was changed"]);
     ask(lab, "systemctl stop job");
-    up(lab, BOUND);
+    up(lab, MOUNT);
 
-    assert_eq!(ask(lab, &format!("umount /srv/bound && echo missing; {WRITE}")), "missing");
-    up(lab, BOUND);
+    assert_eq!(ask(lab, &format!("umount /srv/work && echo missing; {WRITE}")), "missing");
+    up(lab, MOUNT);
     assert_eq!(ask(lab, WRITE), "written");
     up(lab, "");
-    assert_eq!(ask(lab, &format!("ls -A /srv/bound; {WRITE}")), "written");
+    assert_eq!(ask(lab, &format!("mountpoint -q /srv/work || {WRITE}")), "written");
 }
 
 #[test]
