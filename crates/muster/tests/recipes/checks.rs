@@ -12,4 +12,5 @@ scenarios! {
     files_reach_all_nodes_before_any_reload_and_all_revert,
     a_survey_decides_for_all_nodes_and_remembers_those_that_are_off,
     a_removed_account_expires_although_the_edit_is_refused_or_reverted,
+    several_clients_of_nfs_fall_back_to_sftp_only_after_a_question,
 }

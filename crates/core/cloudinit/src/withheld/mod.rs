@@ -286,6 +286,6 @@ mod tests {
     #[test]
     fn only_the_owner_gets_a_removed_account_back() {
         let returned = grants(&reverted("users: [a, b]", "", "b"));
-        assert_eq!(Vec::from_iter(returned.iter().map(crate::Grant::line)), ["b account"]);
+        assert_eq!(returned.iter().map(crate::Grant::line).collect::<Vec<_>>(), ["b account"]);
     }
 }
