@@ -8,6 +8,7 @@ use muster_api::{CheckEvent, EventBody, StatusReply};
 use muster_pki::{PkiError, Secrets};
 use muster_store::Documents;
 use muster_types::Redacted;
+use muster_types::shell::quote;
 use parking_lot::{Mutex, RwLock};
 
 use crate::compile::Members;
@@ -15,8 +16,10 @@ use crate::run::outcome::NodeOutcome;
 
 /// Replaces a secret.
 pub(crate) const MARK: &str = "<secret>";
-/// Shorter values are not replaced, since they may occur by chance; generated secrets are longer.
+/// Shorter values that are derived or published are not replaced, since they may occur by chance.
 pub(crate) const BYTES_MIN: usize = 8;
+/// A shorter secret is replaced only where it is a whole word.
+const IN_WORDS_BYTES_MIN: usize = 4;
 
 /// Replaces secrets in texts. Clones share their values.
 #[derive(Debug, Clone, Default)]
@@ -30,14 +33,39 @@ pub struct Redactor {
 /// Minimum length at which single lines of a multi-line secret are replaced, too, since logs contain single lines.
 const LINE_BYTES_MIN: usize = 16;
 
-/// Other forms in which a secret may occur: single lines, or the whole in base64.
+/// Other forms in which a secret may occur: single lines, or the whole in base64 or as a shell has it in quotes.
 fn forms(value: &Redacted<String>) -> Vec<Redacted<String>> {
     let text = value.expose();
     // The BEGIN and END lines of keys and certificates are not secret.
     let lines = text.lines().filter(|line| line.len() >= LINE_BYTES_MIN && !line.starts_with("-----"));
     let lines = lines.filter(|_| text.contains('\n')).map(str::to_owned);
-    let encoded = (text.len() >= BYTES_MIN).then(|| STANDARD.encode(text));
-    lines.chain(encoded).map(Redacted::new).collect()
+    let encoded = (text.len() >= IN_WORDS_BYTES_MIN).then(|| STANDARD.encode(text));
+    let quoted = text.contains('\'').then(|| quote(text));
+    lines.chain(encoded).chain(quoted).map(Redacted::new).collect()
+}
+
+/// Leaves the marks of other secrets alone, since a short secret may be a part of the mark.
+fn replace(text: &str, secret: &str) -> String {
+    if secret.len() >= BYTES_MIN {
+        return text.replace(secret, MARK);
+    }
+    let parts: Vec<String> = text.split(MARK).map(|part| replace_short(part, secret)).collect();
+    parts.join(MARK)
+}
+
+fn replace_short(text: &str, secret: &str) -> String {
+    let mut replaced = String::new();
+    let mut copied = 0;
+    for (start, _) in text.match_indices(secret) {
+        let end = start + secret.len();
+        let is_in_word =
+            text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);
+        if secret.len() >= IN_WORDS_BYTES_MIN || !is_in_word {
+            replaced.extend([&text[copied..start], MARK]);
+            copied = end;
+        }
+    }
+    replaced + &text[copied..]
 }
 
 impl Redactor {
@@ -50,7 +78,7 @@ impl Redactor {
     pub fn add(&self, mut added: Vec<Redacted<String>>) {
         let forms: Vec<_> = added.iter().flat_map(forms).collect();
         added.extend(forms);
-        added.retain(|value| value.expose().len() >= BYTES_MIN);
+        added.retain(|value| !value.expose().trim().is_empty());
         let mut values = self.values.write();
         values.append(&mut added);
         values.sort_by(|a, b| (b.expose().len(), b.expose()).cmp(&(a.expose().len(), a.expose())));
@@ -77,14 +105,20 @@ impl Redactor {
 
     /// Adds the values that these nodes have published.
     pub(crate) fn learn(&self, members: &Members) {
-        self.add(members.0.values().flat_map(|member| member.values.published()).cloned().collect());
+        self.add_published(members.0.values().flat_map(|member| member.values.published()).cloned().collect());
+    }
+
+    /// Nodes also publish numbers and states, which are no secrets.
+    pub(crate) fn add_published(&self, mut values: Vec<Redacted<String>>) {
+        values.retain(|value| value.expose().len() >= BYTES_MIN);
+        self.add(values);
     }
 
     /// Replaces the secrets in a text.
     pub fn clean(&self, text: &mut String) {
         for value in self.values.read().iter().map(Redacted::expose) {
             if text.contains(value) {
-                *text = text.replace(value, MARK);
+                *text = replace(text, value);
             }
             // Agents shorten long lines, possibly within a secret.
             if text.contains('…') && text.contains(&value[..value.floor_char_boundary(BYTES_MIN)]) {
@@ -173,17 +207,26 @@ mod tests {
 
     #[test]
     fn secrets_are_replaced_longest_first() {
-        let secrets = ["swordfish", "swordfish-and-more", "short"].map(|text| Redacted::new(text.to_owned()));
+        let secrets = ["swordfish", "swordfish-and-more"].map(|text| Redacted::new(text.to_owned()));
         let redactor = Redactor::new(secrets.into());
         let clean = |text| redactor.cleaned(text);
         assert_eq!(clean("key=swordfish;swordfish"), "key=<secret>;<secret>");
         assert_eq!(clean("swordfish-and-more"), "<secret>");
         assert_eq!(clean("denied: swordfis…"), "denied: <secret>");
-        assert_eq!(clean("short and sweet"), "short and sweet");
         assert_eq!(clean("echo c3dvcmRmaXNo | base64 -d"), "echo <secret> | base64 -d");
         let key = "-----BEGIN KEY-----\nMIIEpAIBAAKCAQEAwJ\nzY=\n-----END KEY-----\n";
         let redactor = Redactor::new(vec![Redacted::new(key.to_owned())]);
         assert_eq!(redactor.cleaned("+ MIIEpAIBAAKCAQEAwJ"), "+ <secret>");
         assert_eq!(redactor.cleaned("-----END KEY-----"), "-----END KEY-----");
+    }
+
+    #[test]
+    fn short_secrets_are_replaced_too() {
+        let redactor =
+            Redactor::new(["hunter2", "secret", "42", "it's"].map(|text| Redacted::new(text.to_owned())).into());
+        assert_eq!(redactor.cleaned("mysql -phunter2 aHVudGVyMg=="), "mysql -p<secret> <secret>");
+        assert_eq!(redactor.cleaned("pin=42, port 4200"), "pin=<secret>, port 4200");
+        assert_eq!(redactor.cleaned(r"+ export A='it'\''s'"), "+ export A=<secret>");
+        assert_eq!(redactor.cleaned(&redactor.cleaned("a secret")), "a <secret>");
     }
 }

@@ -17,8 +17,6 @@ use crate::context::Context;
 use crate::context::LocalCommands;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Redacting shorter values would remove too much from the logs.
-const BYTES_MIN: usize = 8;
 
 const ELSEWHERE: &str = "the file was uploaded by a remote client, which did not send its secrets";
 
@@ -106,10 +104,6 @@ pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<U
         };
         if let Some(form) = compiled.wanted_secrets().get(name).and_then(|shape| shape.misfit(&value)) {
             wrong.push(misfit(secret, form));
-        } else if value.len() < BYTES_MIN {
-            context.reporter.warning(&format!(
-                "the secret `{name}` is shorter than {BYTES_MIN} characters: it is not redacted in logs"
-            ));
         }
         brought.insert(name.clone(), Redacted::new(value));
     }

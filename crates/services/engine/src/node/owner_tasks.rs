@@ -33,7 +33,7 @@ pub(crate) async fn run_owner_tasks(node: &mut NodeRun<'_>) -> Result<(), Stop> 
     for task in &desired.recipes.tasks {
         if !task.once {
             let value = published(node, task).await?;
-            run.emitter.redactor.add(vec![Redacted::new(value.clone())]);
+            run.emitter.redactor.add_published(vec![Redacted::new(value.clone())]);
             accept_changes(node).await?;
             set_value(node, &task.key, value);
             continue;
