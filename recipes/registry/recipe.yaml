@@ -8,10 +8,10 @@ systems:
 
 vars:
   port: { type: number, default: 5000, min: 1024, max: 65535, help: port of the registry and of the mirror }
-  user: { type: text, default: cluster, pattern: "[a-z][a-z0-9_-]*", help: the account that pushes and pulls }
+  user: { type: text, default: cluster, pattern: "[a-z][a-z0-9_-]*", help: "the account for people and for machines outside the cluster" }
 
 secrets:
-  password: { bytes: 24, help: password of that account }
+  password: { bytes: 24, help: "password of that account, from which those of the clients are derived" }
   ca: { as: ca, help: signs the certificates of the registry and the mirror }
 
 # Clients cannot pull with the former port or login.
@@ -42,16 +42,20 @@ roles:
       /etc/docker/registry/node.key:
         { template: node.key.j2, mode: "0640", owner: "root:docker-registry", needed_by_data: false }
       /etc/docker/registry/password: { template: password.j2, mode: "0600", needed_by_data: false }
+      /etc/docker/registry/clients: { template: clients.j2, mode: "0600", needed_by_data: false }
+      /usr/local/sbin/registry-logins: { source: logins.sh, mode: "0755" }
       /usr/local/sbin/registry-index: { source: index.sh, mode: "0755" }
       /usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf: { source: built-in/nfs/restart.conf }
     reload:
       - { name: registry-crashes, files: [/usr/local/lib/systemd/system/docker-registry.service.d/10-muster-restart.conf], command: systemctl daemon-reload }
+      - name: registry-logins
+        files: [/etc/docker/registry/clients, /etc/docker/registry/password, /usr/local/sbin/registry-logins]
+        command: /usr/local/sbin/registry-logins {{ vars.user }}
+        on_remove: skip
     units:
       docker-registry:
         files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt, /etc/docker/registry/password]
-        before: |
-          install -m 640 -g docker-registry /dev/null /etc/docker/registry/htpasswd
-          htpasswd -inB {{ vars.user }} < /etc/docker/registry/password > /etc/docker/registry/htpasswd
+        before: /usr/local/sbin/registry-logins {{ vars.user }}
     features:
       cleanup:
         when: cleanup
@@ -148,19 +152,18 @@ test:
     - vars: { port: 5001, user: builder, allow_delete: false }
       interrupts: true # the registry restarts
       verify:
-        on: client-1
-        command: |
-          password=$(cut -d '"' -f 8 /root/.docker/config.json | base64 -d | cut -d : -f 2)
-          skopeo inspect --creds builder:$password docker://registry-1:5001/kept:1
-          skopeo inspect --creds cluster:$password docker://registry-1:5001/kept:1 2>&1 | grep -i 'authentication required'
-          skopeo copy tarball:/tmp/layer.tar docker://registry-1:5001/spare:1
-          skopeo delete docker://registry-1:5001/spare:1 2>&1 | grep -i unsupported
+        - on: registry-1
+          command: |
+            cd /etc/docker/registry
+            htpasswd -vi htpasswd builder < password
+            ! grep ^cluster: htpasswd
+        - on: client-1
+          command: |
+            skopeo copy tarball:/tmp/layer.tar docker://registry-1:5001/spare:1
+            skopeo delete docker://registry-1:5001/spare:1 2>&1 | grep -i unsupported
       undone:
-        on: client-1
-        command: |
-          password=$(cut -d '"' -f 8 /root/.docker/config.json | base64 -d | cut -d : -f 2)
-          skopeo inspect --creds builder:$password docker://registry-1:5000/kept:1 2>&1 | grep -i 'authentication required'
-          skopeo delete docker://registry-1:5000/spare:1
+        - { on: registry-1, command: "! grep ^builder: /etc/docker/registry/htpasswd" }
+        - { on: client-1, command: "skopeo delete docker://registry-1:5000/spare:1" }
   removed: { on: registry-1, command: test -d /var/lib/docker-registry/docker/registry/v2/repositories/kept }
   loses_data: [registry]
   foreign_write:
