@@ -5,19 +5,24 @@ use std::path::PathBuf;
 use muster_app::document::{DocumentType, VERSION};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::paths::config_folder;
+use muster_app::question::Question;
 use muster_console::context::CommandContext;
 use muster_operations::backup::{BackupResult, back_up, new_file, read_key};
 use muster_remote::contexts::Contexts;
-use muster_remote::hosting::backups::{Fetched, fetch};
+use muster_remote::hosting::backups::{Fetched, create_key, fetch};
 use muster_remote::hosting::host::Host;
 
 use crate::declaration::{Declaration, Execution, HostStep, Route, Run, Section};
+
+/// The key that is offered, in the folder with the user's settings.
+const KEY_FILE: &str = "backup.key";
 
 /// Write the state of all clusters, with their keys and secrets, into one file
 ///
 /// Also contains named CAs, hosts, services, tasks, schedules, operators, the controller's keys and the audit log. Commands may run
 /// meanwhile: the backup is consistent. It contains keys that give full control over every node, so only its owner can read
-/// it (0600): store it like passwords. It does not contain the data of nodes.
+/// it (0600). At a terminal, the command offers to encrypt it. It does not contain the data of nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster state backup\n  muster state backup /mnt/safe/monday.muster-backup\n\n\
                         Restore it with `muster state restore FILE`.")]
@@ -37,17 +42,18 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let key = read_key(args.key_file.as_deref())?;
+    let file = new_file(args.file)?;
+    let key_file = if args.key_file.is_some() { args.key_file } else { offer_key(context)? };
+    let key = read_key(key_file.as_deref())?;
     let contexts = if context.is_direct { None } else { Some(Contexts::read()?) };
     let access = contexts.as_ref().map(|all| all.over_ssh(context.controller.as_deref())).transpose()?.flatten();
     let written = match access {
         Some(access) => {
-            let (file, host) = (new_file(args.file)?, Box::pin(Host::connect(access, context)).await?);
-            let Fetched { clusters, bytes, has_queue, authorities } =
-                fetch(&host, &file, args.key_file.as_deref()).await?;
+            let host = Box::pin(Host::connect(access, context)).await?;
+            let Fetched { clusters, bytes, has_queue, authorities } = fetch(&host, &file, key_file.as_deref()).await?;
             BackupResult { version: VERSION, file, clusters, bytes, has_queue, authorities }
         }
-        None => back_up(args.file, key.as_ref(), &crate::storage::transfers(context), context)?,
+        None => back_up(Some(file), key.as_ref(), &crate::storage::transfers(context), context)?,
     };
     if !context.printer.is_text() {
         context.printer.json(&written)?;
@@ -59,5 +65,27 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let queue = if has_queue { ", tasks and schedules" } else { "" };
     let cas = if authorities.is_empty() { String::new() } else { format!(", CAs ({})", authorities.join(", ")) };
     context.printer.note(&format!("{}: {clusters} {noun} keys{queue}{cas}, {size}", file.display()));
+    context.printer.note(&match key_file {
+        Some(key) => {
+            format!("A restore needs `--key-file {}`. Keep a copy of that key on another computer.", key.display())
+        }
+        None => "The backup is not encrypted, and gives full control over every node.".to_owned(),
+    });
+    context.printer.note("It does not contain the data of nodes; `muster data backups run` saves that.");
     Ok(ExitStatus::DONE)
+}
+
+/// A script is not asked, and `--yes` is no answer: nobody would know that the key has to be kept.
+fn offer_key(context: &CommandContext) -> Result<Option<PathBuf>, Failure> {
+    let is_asked = context.reporter.is_interactive() && context.printer.is_text() && !context.yes;
+    let file = config_folder().map(|folder| folder.join(KEY_FILE));
+    let Some(file) = file.filter(|file| is_asked && !file.starts_with(&context.paths.state)) else { return Ok(None) };
+
+    let key = if file.exists() { "the key" } else { "a new key" };
+    let text = format!("The backup has the keys of all nodes. Encrypt it with {key} in {}?", file.display());
+    if !context.ask(&Question::other(text))? {
+        return Ok(None);
+    }
+    create_key(&file)?;
+    Ok(Some(file))
 }

@@ -69,11 +69,17 @@ fn sftp_host(target: &str) -> Result<Option<Target>, Failure> {
 pub(super) fn key_file(request: &MoveRequest, name: &str, context: &Context) -> Result<PathBuf, Failure> {
     let default = || config_folder().unwrap_or_else(|| context.paths.state.clone()).join(format!("{name}-backup.key"));
     let file = std::path::absolute(request.key_file.clone().unwrap_or_else(default))?;
-    if !file.exists() {
-        muster_stdx::create_private_dir(file.parent().unwrap_or(&context.paths.state))?;
-        muster_stdx::write_atomic(&file, format!("{}\n", hex::encode(rand::random::<[u8; 32]>())).as_bytes(), 0o600)?;
-    }
+    create_key(&file)?;
     Ok(file)
+}
+
+/// Writes a random key for backups, unless the file exists.
+pub fn create_key(file: &Path) -> Result<(), Failure> {
+    if !file.exists() {
+        file.parent().map(muster_stdx::create_private_dir).transpose()?;
+        muster_stdx::write_atomic(file, format!("{}\n", hex::encode(rand::random::<[u8; 32]>())).as_bytes(), 0o600)?;
+    }
+    Ok(())
 }
 
 /// Writes a backup into the state folder of this computer.

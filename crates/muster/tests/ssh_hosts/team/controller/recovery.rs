@@ -31,7 +31,7 @@ fn outdated_copies_are_not_moved_and_give_way_to_the_current_state() {
     ann.runs("muster status; muster plan --detailed-exitcode").success();
 
     edit("four");
-    ann.types("muster state backup now; muster context use local; muster state restore now; muster up").success();
+    ann.types("muster state backup now --yes; muster context use local; muster state restore now; muster up").success();
     assert_says(&ann.types("muster --context lab state move sqlite").success(), &["forgets its outdated copy of lab"]);
     site.hosts.run("a1", "! systemctl cat muster-controller");
     ann.runs("muster status; muster plan --detailed-exitcode").success();

@@ -65,7 +65,11 @@ fn commands_work_through_ssh_and_keep_the_way_to_the_controller() {
         .write("bin/ansible-playbook", &format!("#!/bin/sh\nexec {} -m ansible playbook \"$@\"\n", python.display()));
     ann.runs("chmod +x bin/*; LC_ALL=C.UTF-8 PATH=$PWD/bin:$PATH muster play '*' site.yml").success();
     assert_eq!(site.hosts.run("a1", "cat /tmp/played"), "played");
-    ann.types("muster state backup now.muster-backup; muster --context local state verify now.muster-backup").success();
+    // At a terminal, the backup is encrypted after a question.
+    let verify = "muster --context local state verify now.muster-backup";
+    ann.types("muster state backup now.muster-backup").success();
+    assert_says(&ann.runs(verify), &["is encrypted"]);
+    ann.runs(&format!("{verify} --key-file ${{XDG_CONFIG_HOME:-~/.config}}/muster/backup.key")).success();
 
     let web = ann.starts("exec muster open --no-browser 1>&2");
     assert_eq!(
