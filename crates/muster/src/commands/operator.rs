@@ -25,7 +25,9 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Manage access to this controller from other machines
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster operator add laptop\n  muster operator ls\n  muster operator rm laptop")]
+#[command(
+    after_help = "Examples:\n  muster operator add laptop --role operate\n  muster operator ls\n  muster operator rm laptop"
+)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -35,15 +37,16 @@ pub(crate) struct Args {
 enum Command {
     /// Add an operator, a person or a program, and print the token, which is shown only once
     #[command(
-        after_help = "Examples:\n  muster operator add laptop\n  muster operator add prometheus --role read > token\n  \
-                            muster operator add laptop --certificate > laptop.pem\n  muster operator add bob --account bob"
+        after_help = "Examples:\n  muster operator add laptop --role operate\n  muster operator add prometheus --role read > token\n  \
+                            muster operator add laptop --role operate --certificate > laptop.pem\n  \
+                            muster operator add bob --role admin --account bob"
     )]
     Add {
         /// Name for the audit log
         name: String,
         /// `work` may only run tasks, `read` may view everything except secrets, `operate` may change clusters and run
-        /// commands on nodes, `admin` may also manage operators
-        #[arg(long, default_value = "operate")]
+        /// commands as root on all nodes, `admin` may also manage operators
+        #[arg(long)]
         role: Role,
         /// Create a certificate with its key instead of a token
         #[arg(long)]
@@ -172,7 +175,7 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
                 });
                 context.printer.json(&OperatorList { version: VERSION, operators: operators.collect() })?;
             } else if all.is_empty() {
-                context.printer.note("There are no operators. Add one with: muster operator add NAME");
+                context.printer.note("There are no operators. Add one with: muster operator add NAME --role ROLE");
             } else {
                 let rows = all.iter().map(|operator| {
                     let shows =

@@ -16,9 +16,9 @@ END
 
 echo '{ cluster: shop, groups: { web: { count: 1..2 } } }' >cluster.yaml
 muster up
-muster operator add first
+muster operator add first --role operate
 end_cas
-muster operator add eva --json >eva.json
+muster operator add eva --role operate --json >eva.json
 muster scale web=2
 muster exec @web -- true
 

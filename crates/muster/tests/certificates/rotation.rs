@@ -31,7 +31,7 @@ fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
         muster scale web=2
         muster plan --detailed-exitcode
 
-        muster operator add eva --json >operator
+        muster operator add eva --role operate --json >operator
         field token <operator | muster context add far --server "$(cat address)" --fingerprint "$(field fingerprint <operator)"
         muster context use local
         new=$(muster access rotate --controller --yes --json | field fingerprint)

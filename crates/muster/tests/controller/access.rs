@@ -35,7 +35,8 @@ fn roles_are_given_and_taken_back() {
         "{body}"
     );
     assert_eq!(ask(&["-H", "Authorization: Bearer wrong"], "/api/v1/clusters").0, "401");
-    let certificate = sandbox.muster(&["operator", "add", "laptop", "--certificate"]).success().stdout;
+    let certificate =
+        sandbox.muster(&["operator", "add", "laptop", "--role", "operate", "--certificate"]).success().stdout;
     let certificate = sandbox.write("laptop.pem", &certificate);
     let (_, health) = ask(&["--cert", utf8(&certificate)], "/api/v1/health");
     assert!(health.contains(r#""caller":"laptop","role":"operate""#), "{health}");
@@ -45,7 +46,7 @@ fn roles_are_given_and_taken_back() {
     }
     assert_eq!(ask(&["-H", &header], "/api/v1/clusters").0, "401");
     // A new operator with the same name does not inherit the old credentials.
-    sandbox.muster(&["operator", "add", "laptop", "--certificate"]).success();
+    sandbox.muster(&["operator", "add", "laptop", "--role", "operate", "--certificate"]).success();
     assert_eq!(ask(&["--cert", utf8(&certificate)], "/api/v1/clusters").0, "401");
     serving.end().success();
 }

@@ -58,7 +58,7 @@ const COMMANDS: [(&str, &str); 67] = [
     ("node-silence", "node silence web-1"),
     ("node-snapshot-ls", "node snapshot ls web-1"),
     ("nodes-expand", "node set expand web-[1-3]"),
-    ("operator-add", "operator add laptop"),
+    ("operator-add", "operator add laptop --role operate"),
     ("operator-ls", "operator ls"),
     ("plan", "plan"),
     ("query", "gossip query load"),

@@ -70,7 +70,7 @@ fn an_interface_without_tokens_is_for_its_own_account() {
 fn a_certificate_in_a_browser_gives_other_sites_nothing() {
     let sandbox = new_sandbox();
     let serving = Serving::start(&sandbox, &[]);
-    let shown = sandbox.muster(&["operator", "add", "browser", "--certificate"]).success().stdout;
+    let shown = sandbox.muster(&["operator", "add", "browser", "--role", "operate", "--certificate"]).success().stdout;
     let (shown, authority) = (sandbox.write("b.pem", &shown), sandbox.state().join("controller/pki/ca.crt"));
     let ask = |words: &[&str], path: &str| {
         let known = ["--cacert", utf8(&authority), "--cert", utf8(&shown), "-X", "POST"];
@@ -134,7 +134,7 @@ fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
     let (sandbox, other) = (new_sandbox(), new_sandbox());
     sandbox.write("cluster.yaml", "cluster: guarded\ngroups:\n  web: {}\n");
     let serving = Serving::start(&sandbox, &[]);
-    let invited = sandbox.muster(&["operator", "add", "laptop"]).success();
+    let invited = sandbox.muster(&["operator", "add", "laptop", "--role", "operate"]).success();
     let port = serving.address.rsplit_once(':').unwrap().1;
     assert!(invited.stderr.contains(&format!(":{port} --fingerprint {}", serving.fingerprint)), "{invited}");
     let token = other.write("token", &invited.stdout);

@@ -23,7 +23,7 @@ fn lab() -> ClusterName {
 }
 
 fn operator(sandbox: &Sandbox, serving: &Serving, name: &str) -> Client {
-    let token = sandbox.muster(&["operator", "add", name]).success().stdout;
+    let token = sandbox.muster(&["operator", "add", name, "--role", "operate"]).success().stdout;
     remote(serving, &serving.fingerprint, token)
 }
 

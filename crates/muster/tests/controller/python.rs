@@ -59,7 +59,7 @@ fn a_generated_client_creates_and_removes_a_cluster() {
     let generate = "-m openapi_python_client generate --meta=none --output-path=generated --config=settings.json";
     let generated = run(&sandbox, &format!("{python} {generate} --path={ROOT}/openapi/controller.json"));
     let script = format!(
-        "export TOKEN=$(muster operator add generated); PYTHONPATH=. {python} -B {TESTS}/generated_client.py https://{} {}",
+        "export TOKEN=$(muster operator add generated --role operate); PYTHONPATH=. {python} -B {TESTS}/generated_client.py https://{} {}",
         serving.address,
         sandbox.state().join("controller/pki/ca.crt").display()
     );

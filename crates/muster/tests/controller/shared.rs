@@ -119,10 +119,10 @@ fn the_server_is_verified_and_wrong_settings_are_named() {
     assert_fails(&with("MUSTER_STORE_KEY_FILE="), "needs MUSTER_STORE_KEY_FILE");
 
     let own = new_sandbox();
-    run(&own, "operator add ada").success();
+    run(&own, "operator add ada --role operate").success();
     let own = postgres.configure(own);
     assert_fails(&run(&own, "ls"), "has a state of its own");
-    run(&sandbox, "operator add bob").success();
+    run(&sandbox, "operator add bob --role operate").success();
     assert_fails(&run(&own, &format!("state move {}", postgres.url())), "holds a state already");
     guide::shell(&own, "MUSTER_STORE=sqlite muster operator rm ada").wait().success();
 }
@@ -139,7 +139,9 @@ fn a_client_logs_in_with_a_certificate_without_extensions() {
     guide::shell(&sandbox, script).wait().success();
     postgres.require_client_certificates(&sandbox.work().join("ca.crt"));
     assert_fails(&run(&sandbox, "operator ls"), "certificate");
-    guide::shell(&sandbox, "PGSSLCERT=$PWD/own.crt PGSSLKEY=$PWD/own.key muster operator add ada").wait().success();
+    guide::shell(&sandbox, "PGSSLCERT=$PWD/own.crt PGSSLKEY=$PWD/own.key muster operator add ada --role operate")
+        .wait()
+        .success();
 }
 
 #[test]
@@ -159,7 +161,7 @@ fn doctor_checks_the_database_without_creating_a_state() {
         postgres.url().replace(&format!("{}/muster", postgres.port()), &format!("{}/postgres", postgres.port()))
     );
     assert!(finding(&format!("PGPASSWORD={} {foreign}", Postgres::PASSWORD)).contains("may not create"));
-    run(&sandbox, "operator add ada").success();
+    run(&sandbox, "operator add ada --role operate").success();
     assert_eq!(finding(""), format!("\"good\" \"{}\"", postgres.url().replace("muster@", "")));
     assert!(finding("umask 077; seq 40 > other.key; MUSTER_STORE_KEY_FILE=other.key").contains("another key"));
     postgres.stop();
@@ -184,7 +186,7 @@ impl Pair {
         let mut standby =
             machines[1].start(&["serve", "--jsonl", "--listen", "127.0.0.1:0", "--task-lease", task_lease]);
         let other = announced(&mut standby, "waiting")["address"].as_str().unwrap().to_owned();
-        client.write("token", &run(&machines[1], "operator add ada").success().stdout);
+        client.write("token", &run(&machines[1], "operator add ada --role operate").success().stdout);
         for (name, servers) in [("standby", other.clone()), ("all", format!("{address},{other}"))] {
             run(
                 &client,
@@ -283,7 +285,7 @@ fn a_cluster_that_is_newer_than_a_restored_database_is_swept_only_by_name() {
     require_nodes();
     let postgres = Postgres::start();
     let sandbox = postgres.configure(new_sandbox());
-    run(&sandbox, "operator add ada").success();
+    run(&sandbox, "operator add ada --role operate").success();
     let dump = postgres.dump();
     sandbox.write("cluster.yaml", "cluster: demo\ngroups: { web: { count: 1 } }\n");
     run(&sandbox, "up").success();
@@ -328,7 +330,7 @@ fn back_up_and_restore(from: &Sandbox, to: &Sandbox) {
     guide::shell(from, "umask 077; seq 40 > backup.key; seq 41 > wrong.key; mkdir backups; touch backups/mine")
         .wait()
         .success();
-    run(from, "operator add ada").success();
+    run(from, "operator add ada --role operate").success();
     let serving = Serving::start(from, &[]);
     run(from, &format!("task submit -- echo {SECRET}")).success();
     serving.end().success();
@@ -377,7 +379,7 @@ fn scheduled_backups_are_written_to_s3_and_old_ones_are_removed() {
     guide::shell(&sandbox, &format!("umask 077; seq 40 > key; muster data mkdir {}", server.s3_url("lab")))
         .wait()
         .success();
-    run(&sandbox, "operator add ada").success();
+    run(&sandbox, "operator add ada --role operate").success();
     let options = format!("--backup-to {url} --backup-key-file key --backup-every 1s --backup-keep 1");
     let serving = Serving::start(&sandbox, &options.split(' ').collect::<Vec<_>>());
     let backups = || {

@@ -183,7 +183,7 @@ fn sites(user: &User, postgres: &Postgres) -> Vec<Site> {
 
 /// Adds a context for each controller, and selects one with all. Returns a client for all of them.
 fn add_contexts(lab: &Controllers<'_>) -> Client {
-    let invitation = lab.user.muster("operator add client --json").success().json();
+    let invitation = lab.user.muster("operator add client --role operate --json").success().json();
     lab.client.write("token", invitation["token"].as_str().unwrap());
     let addresses: Vec<String> = lab.sites.iter().map(|site| site.address.clone()).collect();
     let each = addresses.iter().enumerate().map(|(number, address)| (format!("site-{number}"), address.clone()));

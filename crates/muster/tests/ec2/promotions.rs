@@ -21,7 +21,7 @@ struct Team<'a> {
 impl<'a> Team<'a> {
     fn start(user: &'a User, postgres: &Postgres, url: &str) -> Self {
         let mut team = Self { user, client: new_sandbox(), controllers: Vec::new(), numbers: BTreeSet::new() };
-        let invitation = user.muster("operator add client --json").success().json();
+        let invitation = user.muster("operator add client --role operate --json").success().json();
         for _ in 0..2 {
             let sandbox = postgres.configure(new_sandbox()).with_variable("MUSTER_STORE", url.to_owned());
             user.cloud.configure(&sandbox);

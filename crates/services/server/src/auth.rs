@@ -180,7 +180,7 @@ fn of_account(account: &str, named: Option<&str>, invitations: &Invitations) -> 
             let name = named.unwrap_or(account);
             (
                 format!("the controller has no operator {name} with the account {account}"),
-                format!("an administrator adds one with `muster operator add {name} --account {account}`"),
+                format!("an administrator adds one with `muster operator add {name} --account {account} --role ROLE`"),
             )
         }
     };

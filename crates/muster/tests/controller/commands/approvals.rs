@@ -44,7 +44,8 @@ fn a_saved_plan_goes_from_one_machine_to_another_through_a_controller() {
     let serving = Serving::start(&head, &[]);
     let [planner, applier] = ["planner", "applier"].map(|name| {
         let client = new_sandbox();
-        let token = client.write("operator", &head.muster(&["operator", "add", name]).success().stdout);
+        let token =
+            client.write("operator", &head.muster(&["operator", "add", name, "--role", "operate"]).success().stdout);
         let login = ["--fingerprint", &serving.fingerprint, "--token-file", utf8(&token)];
         client.muster(&[&["context", "add", name, "--server", &serving.address], &login[..]].concat()).success();
         client

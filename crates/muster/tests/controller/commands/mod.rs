@@ -107,7 +107,7 @@ fn files_from_elsewhere_name_nothing_of_this_machine() {
     }
     let (sandbox, other) = (new_sandbox(), Sandbox::of_plain_user(program!()));
     let serving = Serving::start(&sandbox, &[]);
-    let token = sandbox.muster(&["operator", "add", "laptop"]).success().stdout;
+    let token = sandbox.muster(&["operator", "add", "laptop", "--role", "operate"]).success().stdout;
     let token = other.write("token", &token);
     let words = ["--fingerprint", &serving.fingerprint, "--token-file", utf8(&token)];
     other.muster(&[&["context", "add", "lab", "--server", &serving.address], &words[..]].concat()).success();

@@ -213,7 +213,7 @@ fn holders_of_the_state_are_named_until_a_rotation() {
 #[test]
 fn a_misspelt_name_fails_and_a_repeated_one_succeeds() {
     let lab = Lab::new(1);
-    lab.muster("operator add greta").success();
+    lab.muster("operator add greta --role operate").success();
     lab.muster("access end greta --yes").success();
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
@@ -280,8 +280,8 @@ fn members_of_the_owner_of_a_database_share_its_state() {
     let by = |role: &str, line: &str| {
         muster_with(&sandbox, "MUSTER_STORE", &postgres.url().replace("muster@", &format!("{role}@")), line)
     };
-    by("ann", "operator add first").success();
-    by("bob", "operator add second").success();
+    by("ann", "operator add first --role operate").success();
+    by("bob", "operator add second --role operate").success();
     by("bob", "ls").success();
     assert_says(&by("ann", "operator ls").success(), &["first", "second"]);
 

@@ -44,4 +44,4 @@ serve() {
     eventually CERTIFICATE curl -sk $url/api/v1/ca
 }
 status_with() { curl -sko /dev/null -w '%{http_code}' -H "Authorization: Bearer $1" "$url/api/v1/clusters"; }
-new_token() { muster operator add "$@" --json | jq -r .token; }
+new_token() { muster operator add "$@" --role operate --json | jq -r .token; }

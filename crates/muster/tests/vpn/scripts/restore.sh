@@ -11,7 +11,7 @@ sign kept
 muster ca issue lab --user early --out issued
 describe 'groups:' "  gate: { hosts: [hub1], ${SSH_CERTIFICATES% \}}, trust: { ca: lab, type: trust, path: /etc/trust } } }"
 muster up --yes
-muster operator add staff
+muster operator add staff --role operate
 muster state backup monday
 sign late
 sign unknown

@@ -37,7 +37,7 @@ use "$TODAY"
 muster upgrade --dry-run | tee notes
 expect 'converts the state.*from 0[.][345].* on ' paste -s notes
 refused 0 grep -ciE 'slurm|BMC|Alertmanager' notes
-for command in status plan up upgrade 'operator add guest'; do
+for command in status plan up upgrade 'operator add guest --role operate'; do
     # shellcheck disable=SC2086
     refused 'restart .muster serve' muster $command
 done

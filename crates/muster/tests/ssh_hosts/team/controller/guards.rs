@@ -82,7 +82,8 @@ fn backups_and_their_host_stay_with_those_who_may_have_them() {
     }
     let place = "sftp://vault@n2/home/vault/muster";
     let schedule = format!("muster state move ssh://n1 --backup-to {place}");
-    ann.types(&format!("muster up; {schedule} --operator annie; muster operator add eve --account eve")).success();
+    ann.types(&format!("muster up; {schedule} --operator annie; muster operator add eve --role operate --account eve"))
+        .success();
 
     eve.describe("hosts: [n1, vault@n2]");
     let adding = eve.runs("muster context add lab --server ssh://n1 && muster up --yes");
