@@ -95,6 +95,8 @@ codes! {
     CLOUD_NO_EFFECT = "M0602": "Part of a cloud-config has no effect where it is placed.";
     CLOUD_CONTENT = "M0603": "The content of a file cannot be decoded with the given encoding.";
     CLOUD_VALUE = "M0604": "A cloud-config value contains a character that is not allowed there, such as a colon in a user name.";
+    SECRET_EXPOSED = "M0605": "A secret is in a place where all accounts of the node could read it, such as a command or a unit.";
+    VALUE_NOT_MEANT = "M0606": "A value cannot be meant as it is written, such as a path in place of a key.";
 
     OCCOPUS_TYPE = "M0701": "A section of an Occopus node definition has a type that Occopus does not support.";
     OCCOPUS_NODE_TYPE = "M0702": "A node of an Occopus infrastructure has a type without a node definition.";

@@ -1,12 +1,12 @@
 //! `muster validate`: lists all mistakes in a cluster file.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 use std::path::PathBuf;
 
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::file::objections;
 use muster_console::context::CommandContext;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -30,11 +30,12 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Files(1)),
     documents: &[&[DocumentType::of::<Vec<muster_doc::DiagnosticDocument<'_>>>("validate")]],
     execution: |_| Execution::new(Route::Here),
-    run: Run::Command(|args, context| Box::pin(ready(run(&args, context)))),
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let compiled = context.compile_to_read(args.file_option.or(args.file.as_deref()), &args.reading.options())?;
+    objections::check(&compiled, context).await?;
     let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new()).len();
     if context.printer.is_text() {
         let noun = if nodes == 1 { "node" } else { "nodes" };

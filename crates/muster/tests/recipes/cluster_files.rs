@@ -17,6 +17,8 @@ scenarios! {
     files_are_formatted_or_left,
     commands_that_only_read_need_no_secret,
     secrets_are_delivered_stored_and_never_shown,
+    other_accounts_of_a_node_get_no_secret,
+    mistakes_that_compile_are_refused_before_a_cluster_exists,
 }
 
 #[test]

@@ -11,6 +11,8 @@ mod compile {
     mod kept_defaults;
     mod layers;
     mod node_settings;
+    mod objections;
+    mod private_files;
     mod recipes;
     mod recovery;
     mod refusals;

@@ -91,6 +91,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     tag_booted(&mut survey, &opened);
     let applied = survey.applied()?;
     Box::pin(keep_defaults_of_nodes(compiled, &applied, context)).await?;
+    compiled.keep_readable_files(&applied);
     let tag = own_tag(&opened).await?;
     let replaces_keys = refused_keys::are_refused(&survey, &opened, tag.as_ref())?;
     let is_foreign = |host: &&survey::Host| replaces_keys || tag.is_none() || host.owner_tag() != tag.as_ref();

@@ -36,6 +36,9 @@ pub(crate) struct Bundle {
     pub(crate) retained: Retained,
     /// `None` if they were not recorded. They are no part of the digest, since no author can change them.
     pub(crate) kept_defaults: Option<KeptDefaults>,
+    /// See `Compiled::has_private_files`. It is no part of the digest either.
+    #[serde(default)]
+    pub(crate) has_private_files: bool,
 }
 
 /// The bytes of a file; base64 in JSON.
@@ -71,7 +74,8 @@ impl Bundle {
             *definitions = std::path::absolute(&*definitions)?.display().to_string();
         }
         let kept_defaults = Some(compiled.kept_defaults.clone());
-        Ok(Self { main, files, reading, retained: Retained::default(), kept_defaults })
+        let has_private_files = compiled.has_private_files;
+        Ok(Self { main, files, reading, retained: Retained::default(), kept_defaults, has_private_files })
     }
 
     pub(crate) fn named_files(&self) -> NamedFiles {
@@ -150,6 +154,7 @@ impl Bundle {
             *definitions = sent.path.display().to_string();
         }
         let mut compiled = context.compile_again_with(&former, &file, self.retained.clone(), self.kept_defaults()?)?;
+        compiled.has_private_files = self.has_private_files;
 
         // The store keeps the original paths, which users know.
         compiled.path.clone_from(&record.file);

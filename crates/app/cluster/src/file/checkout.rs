@@ -9,7 +9,7 @@ use muster_store::ClusterRecord;
 use crate::context::Context;
 use crate::file::bundle::Bundle;
 use crate::file::{origin, saved_files};
-use crate::state::versions::{History, undoes_others};
+use crate::state::versions::{self, History, undoes_others};
 
 /// The file at the recorded path. Tells the user if it is missing.
 pub(super) fn find(record: &ClusterRecord, context: &Context) -> Option<PathBuf> {
@@ -34,8 +34,13 @@ pub(super) fn compile_if_current(record: &ClusterRecord, context: &Context) -> R
         || (current.author.is_none() && context.shared()?.is_none());
     let digest_of = |compiled: &Compiled| Bundle::collect(compiled, context).map(|bundle| bundle.digest());
     if is_origin && !index.keeps_former() {
-        let compiled = context.compile_again(record, &file)?;
+        let mut compiled = context.compile_again(record, &file)?;
         let digest = digest_of(&compiled)?;
+        if digest == current.digest
+            && let Some(stored) = versions::current::read(&context.documents_of(&record.name))?
+        {
+            compiled.has_private_files = stored.bundle.has_private_files;
+        }
         let is_older = index.versions.iter().any(|version| version.digest == digest)
             || origin::lacks_commit(&file, current.commit.as_deref(), context)
             || undoes_others(&history, &compiled, context)?;

@@ -3,6 +3,7 @@
 pub(crate) mod bundle;
 mod checkout;
 mod missing_providers;
+pub mod objections;
 pub mod origin;
 pub mod provider_settings;
 pub mod read;
@@ -43,7 +44,9 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadOptio
             return context.compile_again(&record, &file);
         }
     }
-    context.compile_for_cluster(file, reading).await
+    let compiled = context.compile_for_cluster(file, reading).await?;
+    objections::check_if_new(&compiled, context).await?;
+    Ok(compiled)
 }
 
 /// Reads the current version of the selected cluster.

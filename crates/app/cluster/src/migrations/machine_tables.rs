@@ -57,6 +57,7 @@ mod tests {
             reading: Reading::default(),
             retained: Retained::default(),
             kept_defaults: None,
+            has_private_files: false,
         };
 
         let converted = with_text(bundle).unwrap().unwrap();

@@ -268,6 +268,11 @@ impl Templates {
         if diagnostics.is_empty() { Ok(tree) } else { Err(diagnostics) }
     }
 
+    /// The same, with null in the place of each scalar that fails.
+    pub fn render_partly(&self, prepared: &Prepared, context: &Value, sources: &SourceMap) -> Tree {
+        self.render_part(&prepared.part, context, sources, &mut Vec::new())
+    }
+
     fn render_part(&self, part: &Part, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Tree {
         match part {
             Part::Fixed(tree) => tree.clone(),

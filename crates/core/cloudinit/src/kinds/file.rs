@@ -15,6 +15,9 @@ use crate::step::{Step, StepHash};
 const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
 /// The group that stores a volume has the file `NAME.exports` with this prefix, even without clients.
 const VOLUME_EXPORTS: &str = "/etc/exports.d/muster-";
+/// The number of the lowest bits of a mode, which are those of other accounts.
+const OTHERS_BITS: u32 = 3;
+const OWNER_EXECUTES: u32 = 0o100;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct FileStep {
@@ -24,7 +27,9 @@ pub struct FileStep {
     pub append: bool,
     /// Permission bits; `None` means 0644, or unchanged for a file that is appended to or that an existing host has.
     pub mode: Option<u32>,
-    /// `None` means root, or unchanged in the same cases.
+    /// The mode that a file with a secret gets if it has no `mode`; see [`FileStep::mode_if_private`].
+    pub private_mode: Option<u32>,
+    /// `None` means root, or unchanged in the same cases and for a private file.
     pub owner: Option<Owner>,
     pub followed: Followed,
 }
@@ -46,21 +51,40 @@ pub struct Owner {
 
 impl fmt::Debug for FileStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FileStep")
+        let mut fields = f.debug_struct("FileStep");
+        fields
             .field("path", &self.path)
             .field("content", &String::from_utf8_lossy(&self.content))
             .field("append", &self.append)
-            .field("mode", &self.mode.map(|mode| format!("{mode:04o}")))
-            .field("owner", &self.owner)
-            .field("followed", &self.followed)
-            .finish()
+            .field("mode", &self.mode.map(|mode| format!("{mode:04o}")));
+        if let Some(mode) = self.private_mode {
+            fields.field("private_mode", &format!("{mode:04o}"));
+        }
+        fields.field("owner", &self.owner).field("followed", &self.followed).finish()
     }
 }
 
 impl FileStep {
+    /// The key of `write_files` by which the compiler says that `permissions` is the `private_mode`.
+    pub const PRIVATE_KEY: &str = "has_secret";
+
     /// A whole file with the default mode and owner.
     pub fn plain(path: String, content: impl Into<Vec<u8>>) -> Self {
-        Self { path, content: content.into(), append: false, mode: None, owner: None, followed: Followed::No }
+        let content = content.into();
+        Self { path, content, append: false, mode: None, private_mode: None, owner: None, followed: Followed::No }
+    }
+
+    /// The mode that it has on a node without such a file. `None` means the default.
+    pub fn new_mode(&self) -> Option<u32> {
+        self.mode.or(self.private_mode)
+    }
+
+    /// The mode of a private file that replaces a file with the mode `found`. Unless the step names an owner, the file
+    /// keeps its owner and its group, and they keep their access to a file that was private already.
+    pub fn mode_if_private(&self, found: Option<u32>) -> Option<u32> {
+        let private = self.private_mode?;
+        let kept = found.filter(|found| self.owner.is_none() && found.trailing_zeros() >= OTHERS_BITS);
+        Some(kept.map_or(private, |kept| kept | (private & OWNER_EXECUTES)))
     }
 
     /// The systemd unit or template that this file defines.
@@ -85,7 +109,11 @@ impl Declared for FileStep {
             .optional("mode", mode.as_deref())
             .flag("owned", self.owner.is_some());
         let Owner { user, group } = self.owner.clone().unwrap_or(Owner { user: None, group: None });
-        print.optional("user", user.as_deref()).optional("group", group.as_deref()).finish()
+        let print = print.optional("user", user.as_deref()).optional("group", group.as_deref());
+        match self.private_mode {
+            Some(mode) => print.number("private", mode).finish(),
+            None => print.finish(),
+        }
     }
 
     fn items(&self, _: &Step) -> Items {
@@ -96,7 +124,7 @@ impl Declared for FileStep {
             Item::File(path.clone())
         };
         let mut items = vec![content];
-        items.extend(self.mode.map(|_| Item::Mode(path.clone())));
+        items.extend(self.new_mode().map(|_| Item::Mode(path.clone())));
         let Owner { user, group } = self.owner.clone().unwrap_or(Owner { user: None, group: None });
         items.push(Item::Owner { path: path.clone(), user, group });
         items.extend(self.unit().map(Item::Unit));

@@ -42,12 +42,16 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
 
 fn file(fields: &mut Fields, item: &Tree) -> Option<FileStep> {
     let entries = fields.mapping(item, "an item of `write_files`")?;
-    fields.unknown_keys(entries, "an item of `write_files`", KEYS, &[]);
+    for entry in entries.iter().filter(|(key, _)| key.text != FileStep::PRIVATE_KEY) {
+        fields.unknown_keys(std::slice::from_ref(entry), "an item of `write_files`", KEYS, &[]);
+    }
     let append = fields.flag(item, "append", false);
     let (path, content) = (path(fields, item), content(fields, item));
     let mode = present(item, "permissions").and_then(|tree| permissions(fields, tree));
+    let is_private = fields.flag(item, FileStep::PRIVATE_KEY, false) && !append;
+    let (mode, private_mode) = if is_private { (None, mode) } else { (mode, None) };
     let owner = present(item, "owner").and_then(|tree| owner(fields, tree));
-    Some(FileStep { path: path?, content: content?, append, mode, owner, followed: Followed::No })
+    Some(FileStep { path: path?, content: content?, append, mode, private_mode, owner, followed: Followed::No })
 }
 
 fn path(fields: &mut Fields, item: &Tree) -> Option<String> {
@@ -198,7 +202,5 @@ fn latin1(text: &str) -> Option<Vec<u8>> {
 
 /// A file that is created for a key other than `write_files`.
 pub(crate) fn made_file(path: &str, content: String, mode: u32) -> StepKind {
-    let content = content.into_bytes();
-    let followed = Followed::No;
-    StepKind::File(FileStep { path: path.to_owned(), content, append: false, mode: Some(mode), owner: None, followed })
+    StepKind::File(FileStep { mode: Some(mode), ..FileStep::plain(path.to_owned(), content) })
 }

@@ -23,6 +23,7 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
             content: emit(&Tree::map([(module, settings.clone())], settings.span)).into_bytes(),
             append: false,
             mode: Some(0o600),
+            private_mode: None,
             owner: None,
             followed: Followed::No,
         };

@@ -9,7 +9,6 @@ use crate::{FileContent, RecipeFile, Role, Step, StepKind};
 
 /// The keys that say what is at a path.
 const FORMS: [&str; 10] = ["content", "template", "source", "absent", "folder", "link", "lines", "url", "git", "pip"];
-const VAULT: &[u8] = b"$ANSIBLE_VAULT;";
 
 pub(super) struct Reader<'a> {
     pub(super) author: Author,
@@ -159,11 +158,10 @@ impl Reader<'_> {
             // A name is no template.
             let literal = if is_template(relative) { relative.replace('{', "{{ '{' }}") } else { relative.to_owned() };
             let is_program = [&b"#!"[..], b"\x7fELF"].iter().any(|start| content.as_bytes().starts_with(start));
-            let mode = file.mode.clone().or_else(|| is_program.then(|| "0755".to_owned()));
             self.add(RecipeFile {
                 path: join(&file.path, &literal),
                 content,
-                mode,
+                is_program,
                 is_deferred: true,
                 ..file.clone()
             })?;
@@ -188,6 +186,8 @@ impl Reader<'_> {
             } else {
                 map.field("mode").and_then(|field| mode(&field, out))
             },
+            is_program: false,
+            is_verbatim: map.optional("verbatim", out).unwrap_or(false),
             changed_by_commands: map.optional("changed_by_commands", out).unwrap_or(false),
             needed_by_data: if is_of_recipe { map.optional("needed_by_data", out) } else { None },
             when: map.optional("when", out),
@@ -197,20 +197,11 @@ impl Reader<'_> {
     }
 
     fn content(&mut self, form: &str, name: &Spanned<String>) -> Option<FileContent> {
-        let content = if form == "template" {
+        Some(if form == "template" {
             FileContent::Template(self.neighbours.template(name, self.out)?)
         } else {
             FileContent::Bytes(self.neighbours.bytes(name, self.out)?)
-        };
-        if content.as_bytes().starts_with(VAULT) {
-            let message = format!("`{}` is a file of Ansible's vault, and the nodes get it encrypted", name.value);
-            let hint = format!(
-                "make it a secret with `command:ansible-vault view {}`, and use that as the `content`",
-                name.value
-            );
-            self.out.push(Diagnostic::warning(codes::CLOUD_CONTENT, message, hint).at(name.span, "encrypted"));
-        }
-        Some(content)
+        })
     }
 
     fn add(&mut self, file: RecipeFile) -> Option<()> {

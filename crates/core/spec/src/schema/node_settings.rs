@@ -115,6 +115,12 @@ fn content() -> Entries {
         ),
         ("owner", text("A user, or a user and a group").defaults_to("root").example("www-data:www-data")),
         ("validate", text("A command that must accept the new file before it is installed").example("nginx -t")),
+        (
+            "verbatim",
+            flag("Whether a content that looks like a mistake, such as a path, is meant")
+                .defaults_to(false)
+                .example(true),
+        ),
         ("changed_by_commands", flag("Whether commands are meant to change the file").defaults_to(false).example(true)),
     ])
 }

@@ -154,6 +154,7 @@ fn assemble(
         has_worked: false,
         version: None,
         retained: retained.clone(),
+        has_private_files: true,
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
         inventories: inventories.files,

@@ -111,6 +111,7 @@ impl<'a> ClusterBuilder<'a> {
             has_worked: false,
             version: None,
             retained: super::Retained::default(),
+            has_private_files: true,
             kept_defaults: super::KeptDefaults::new(),
             former_defaults: super::FormerDefaults::default(),
             templates: Templates::new(functions::configure).into(),

@@ -7,7 +7,7 @@ use super::from_recipe::pieces::write_file;
 use super::load::Verbatim;
 
 /// The agent runs the files below this folder, such as `/etc/muster/on/group/user:deploy`.
-const FOLDER: &str = "/etc/muster/on";
+pub(super) const FOLDER: &str = "/etc/muster/on";
 const HINT: &str = "write `user:NAME`, `query:NAME`, `member-join`, `member-leave`, `member-failed`, `member-update` or `*`, \
                     several with commas between";
 

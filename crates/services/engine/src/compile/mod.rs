@@ -115,6 +115,8 @@ pub struct Compiled {
     /// The number of the stored version that it was read from; `None` for the files of a user.
     pub version: Option<u64>,
     pub retained: Retained,
+    /// Whether a file with a secret is private unless it has a mode. A stored version keeps the value that it has run with.
+    pub has_private_files: bool,
     /// The values that the cluster keeps in place of the defaults, without those that this file has ended.
     pub kept_defaults: KeptDefaults,
     /// For nodes and backups that have not recorded their kept defaults.

@@ -14,8 +14,8 @@ use crate::Redactor;
 
 /// Larger files are not read completely.
 const BYTES_MAX: usize = FoundFile::BYTES_MAX;
-const MODE_DEFAULT: u32 = 0o644;
-const READABLE_BY_ALL: u32 = 0o004;
+pub(super) const MODE_DEFAULT: u32 = 0o644;
+pub(super) const READABLE_BY_ALL: u32 = 0o004;
 /// After this time, the result is correct but may be longer than necessary.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 const UNKNOWN: &str = "<known later>";
@@ -69,9 +69,10 @@ pub(super) fn written(
     earlier: Option<&EarlierAddition>,
     is_existing_host: bool,
 ) -> File {
+    let private_mode = step.mode_if_private(before.as_ref().map(|before| before.mode));
     let mut file = before.unwrap_or_else(|| File { mode: MODE_DEFAULT, owner: of_root(), content: Vec::new() });
-    let keeps = step.append || is_existing_host;
-    file.mode = step.mode.unwrap_or(if keeps { file.mode } else { MODE_DEFAULT });
+    let keeps = step.append || is_existing_host || private_mode.is_some();
+    file.mode = step.mode.or(private_mode).unwrap_or(if keeps { file.mode } else { MODE_DEFAULT });
     let wanted = match &step.owner {
         Some(owner) => [owner.user.as_deref(), owner.group.as_deref()],
         None => [(!keeps).then_some("root"); 2],

@@ -47,18 +47,49 @@ impl Engine {
         }
 
         let work: Vec<_> = nodes.iter().map(|node| comparison.refusals(node, verbs[&node.name])).collect();
-        let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
+        let mut results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
+        let work: Vec<_> = nodes.iter().map(|node| comparison.readable_files(node, verbs[&node.name])).collect();
+        let readable: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
+        let mut with_readable_files = Vec::new();
+        for ((node, refusals), readable) in nodes.iter().zip(&mut results).zip(readable) {
+            with_readable_files.extend((!readable.is_empty()).then(|| node.name.clone()));
+            refusals.extend(readable);
+        }
         let (lines, hint) = summarise(&nodes, results.iter().cloned())?;
         if nodes.iter().any(|node| comparison.ends_access(&node.name, verbs[&node.name])) {
             warn(&format!("the plan ends access, so that part is carried out although these nodes refuse:\n  {lines}"));
+            if !with_readable_files.is_empty() {
+                warn(&hint);
+            }
             let refusing = nodes.iter().zip(results);
             let refusals = refusing.filter_map(|(node, found)| Some((node.name.clone(), found.first()?.0.clone())));
             let refusals = refusals.collect();
             prepared.hold_for_refusals(refusals);
+            // Their agents would not refuse the document.
+            prepared.rollout.safeguards.held.extend(with_readable_files);
             return None;
         }
         let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");
         Some(EngineError::NodesRefuse { message, hint })
+    }
+
+    /// For a file that must not be applied. If the plan ends access, limits it to that, and returns true.
+    pub fn limit_to_revocations(
+        &self,
+        desired_state: &dyn DesiredState,
+        prepared: &mut Prepared,
+        reason: &str,
+    ) -> bool {
+        let comparison = Comparison::new(self, desired_state, prepared);
+        let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
+        if !changed.clone().any(|action| comparison.ends_access(&action.node, action.verb)) {
+            return false;
+        }
+
+        let nodes: Vec<NodeName> = changed.map(|action| action.node.clone()).collect();
+        prepared.hold_for_refusals(nodes.iter().map(|node| (node.clone(), reason.to_owned())).collect());
+        prepared.rollout.safeguards.held.extend(nodes);
+        true
     }
 
     /// A diskless machine that is protected already is not installed, and would lose the data of its group at a boot.

@@ -14,6 +14,7 @@ mod login_files;
 pub mod machine;
 mod observation;
 pub(crate) mod package_notices;
+mod readable_files;
 pub(crate) mod returning_access;
 pub(crate) mod status;
 mod system_diff;

@@ -90,9 +90,8 @@ fn what_ansible_would_read_differently_gets_a_warning() {
         ),
         ("secrets: { token: env:TOKEN }", "recipe: app", "write `app/token`"),
         ("", "files: { /a: { content: a, validate: visudo -cf %s } }", "$MUSTER_FILE"),
-        ("", "files: { /a: { source: recipes/vault } }", "Ansible's vault"),
     ] {
-        let files = [recipes[0], ("vault", "$ANSIBLE_VAULT;1.1;AES256\n00\n")];
+        let files = [recipes[0]];
         let found =
             warnings(&compile_beside(&files, &format!("cluster: lab\n{top}\ngroups: {{ web: {{ {group} }} }}")));
         assert!(found.contains(expected), "{group}: {found}");

@@ -19,7 +19,7 @@ use muster_types::NodeName;
 
 use super::{Finished, skipped};
 use crate::context::Context;
-use crate::file::{ClusterFile, origin, saved_files, secrets};
+use crate::file::{ClusterFile, objections, origin, saved_files, secrets};
 use crate::hosts;
 use crate::remove::remove_unrecorded_folder;
 use crate::resources;
@@ -181,6 +181,9 @@ impl<'a> FileGoal<'a> {
         }
         let preconditions = Preconditions::of(&prepared);
         let mut hazard = Box::pin(engine.hazard(compiled, &mut prepared, |text| context.reporter.warning(text))).await;
+        if is_of_user(compiled, extent, &version) {
+            Box::pin(objections::check_plan(engine, compiled, &mut prepared, context)).await?;
+        }
         if let Some(record) = &record {
             hazard = Box::pin(hazard_of_record(record, cluster, prepared.plan(), context)).await.or(hazard);
         }
@@ -275,7 +278,8 @@ impl FilePlan<'_> {
         }
 
         let mut execution = Execution::new(runner.engine, runner.token.clone());
-        execution.has_stopped = prepared.is_refused();
+        let is_refused = prepared.is_refused();
+        execution.has_stopped = is_refused;
         // The error of the run matters more than one in recording it.
         let record_failure = || drop(version.end(VersionResult::Failed));
         resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
@@ -294,7 +298,7 @@ impl FilePlan<'_> {
         let missed = expected.after_run(&outcome, &records);
         backlog::write(&pki, &missed)?;
         store_applied_secrets(compiled, &outcome, context)?;
-        version.after_nodes(&outcome, &records)?;
+        version.after_nodes(&outcome, &records, is_refused)?;
         version.name_restored(&mut outcome, &before);
         let mut result = VersionPlan::result_of(&outcome, &missed);
 
@@ -333,6 +337,16 @@ impl FilePlan<'_> {
             ..Finished::of(outcome)
         })
     }
+}
+
+/// Whether the run applies the file of a user. Commands other than `up` may use a checkout that equals the current version.
+fn is_of_user(compiled: &Compiled, extent: Extent, version: &VersionPlan) -> bool {
+    compiled.version.is_none()
+        && match extent {
+            Extent::Everything => true,
+            Extent::Edits => version.number() != version.history.index.current,
+            Extent::Nodes => false,
+        }
 }
 
 /// New values of secrets become current together with their version.

@@ -27,6 +27,8 @@ struct Label {
     #[serde(flatten)]
     retained: Retained,
     kept_defaults: Option<KeptDefaults>,
+    #[serde(default)]
+    has_private_files: bool,
 }
 
 /// The path of the cluster file, and all files by their paths.
@@ -37,10 +39,10 @@ pub(crate) fn read(documents: &Documents) -> Result<Option<Current>, Failure> {
     let documents = documents.at(PREFIX);
     let all = documents.list()?;
     let Some(label) = all.iter().find(|found| found.name == LABEL) else { return Ok(None) };
-    let Label { number, reading, retained, kept_defaults } = documents.parse(label)?;
+    let Label { number, reading, retained, kept_defaults, has_private_files } = documents.parse(label)?;
 
     let Some((main, files)) = files_among(all) else { return Ok(None) };
-    Ok(Some(Current { number, bundle: Bundle { main, files, reading, retained, kept_defaults } }))
+    Ok(Some(Current { number, bundle: Bundle { main, files, reading, retained, kept_defaults, has_private_files } }))
 }
 
 /// The same without the label.
@@ -69,6 +71,7 @@ pub(crate) fn writes(number: u64, bundle: &Bundle) -> Result<Vec<Write>, Failure
         reading: bundle.reading.clone(),
         retained: bundle.retained.clone(),
         kept_defaults: bundle.kept_defaults.clone(),
+        has_private_files: bundle.has_private_files,
     };
     let mut writes = vec![
         Write::Trim { prefix: format!("{PREFIX}/"), keep: 0 },

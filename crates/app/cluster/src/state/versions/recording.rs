@@ -101,7 +101,7 @@ impl VersionPlan {
     }
 
     /// Stores the version before the first change. With a rollout it is not current yet, so that nothing else spreads
-    /// it.
+    /// it. The version of a refused plan never becomes current.
     pub(crate) fn begin(&self, engine: &Engine, prepared: &Prepared, records: &[NodeRecord]) -> Result<(), Failure> {
         let Some(target) = &self.target else { return Ok(()) };
         let records: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
@@ -136,14 +136,19 @@ impl VersionPlan {
                 let marked = prepared.plan().changes().iter().filter(|change| change.irreversible);
                 latest.irreversible.extend(marked.filter_map(|it| Some((it.node.clone()?, it.reason.clone()))));
             }
-            if index.current == 0 || !prepared.reverts_on_failure() {
+            if index.current == 0 || !(prepared.reverts_on_failure() || prepared.is_refused()) {
                 index.current = number;
             }
         })
     }
 
     /// Records which version the cluster and its nodes have after the engine's run. The caller still holds the lease.
-    pub(crate) fn after_nodes(&self, outcome: &Outcome, records: &[NodeRecord]) -> Result<(), Failure> {
+    pub(crate) fn after_nodes(
+        &self,
+        outcome: &Outcome,
+        records: &[NodeRecord],
+        is_refused: bool,
+    ) -> Result<(), Failure> {
         let Some(target) = &self.target else { return record_repair(&self.history, outcome) };
         if outcome.exit == Exit::Interrupted {
             return Ok(());
@@ -152,7 +157,7 @@ impl VersionPlan {
         let done = finished_nodes(outcome);
 
         let change = |index: &mut Index| {
-            if outcome.rollout.is_none() {
+            if outcome.rollout.is_none() && !is_refused {
                 index.current = number;
             }
             let mut earlier = std::mem::take(&mut index.nodes);

@@ -104,7 +104,7 @@ impl List {
             let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
             let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
             let declared = file.and_then(|file| old_origins.needed_by_data.get(&file.path)).copied();
-            let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
+            let is_secret = file.and_then(muster_cloudinit::FileStep::new_mode).is_some_and(|mode| mode & 0o104 == 0);
             let has_data =
                 recipe.map_or(lacked_origins && is_protected, |recipe| old_origins.with_data.contains(recipe));
             // The settings of a file or account that is kept matter again when it returns to a document.

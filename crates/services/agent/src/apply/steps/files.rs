@@ -74,7 +74,19 @@ impl Access {
 
     pub(crate) fn of(machine: &Machine, file: &FileStep) -> Result<Self, StepError> {
         let ids = file.owner.as_ref().map(|owner| ids(machine, owner)).transpose()?;
-        Ok(Self { mode: file.mode, ids, ..Self::public() })
+        let access = Self { mode: file.mode, ids, ..Self::public() };
+        if file.private_mode.is_none() {
+            return Ok(access);
+        }
+
+        // Whoever has planted a file must not get the secret.
+        let mut replaced = None;
+        if let Some(spot) = SafePath::find(&resolve(machine, &file.path)?)? {
+            replaced = spot.found()?.filter(|found| !spot.is_untrusted(found));
+        }
+        let mode = file.mode_if_private(replaced.as_ref().map(|found| found.mode() & 0o7777));
+        let owner = replaced.map_or_else(Ids::own, |found| Ids { user: Some(found.uid()), group: Some(found.gid()) });
+        Ok(Self { mode, default: (MODE_DEFAULT, owner), ..access })
     }
 
     fn for_file(self, machine: &Machine, spot: &SafePath, found: Option<&Metadata>) -> (u32, Ids) {

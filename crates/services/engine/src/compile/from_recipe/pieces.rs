@@ -4,6 +4,7 @@ use muster_doc::{Key, Node, Spanned, Tree};
 use muster_recipe::{FileContent, RecipeFile, Role, Step, StepForm, StepKind};
 
 use crate::compile::load::Verbatim;
+use crate::compile::render::private_files::{PROGRAM, VERBATIM};
 
 /// A part of the cloud-config, which a variable may switch off.
 pub(in crate::compile) struct Piece {
@@ -117,8 +118,12 @@ fn of_file(file: &RecipeFile) -> Piece {
         FileContent::Template(text) => Verbatim { content: text.clone(), base64: false },
         FileContent::Bytes(bytes) => Verbatim::of(bytes.value.clone(), bytes.span),
     };
-    let written = write_file(&file.path, content, file.mode.as_deref(), file.owner.as_ref());
+    let has_implied_mode = file.is_program && file.mode.is_none();
+    let mode = if has_implied_mode { Some("0755") } else { file.mode.as_deref() };
+    let written = write_file(&file.path, content, mode, file.owner.as_ref());
     let span = written.span;
+    let written = with_key(written, PROGRAM, has_implied_mode.then(|| Tree::plain("true", span)));
+    let written = with_key(written, VERBATIM, file.is_verbatim.then(|| Tree::plain("true", span)));
     let defer = (file.is_deferred && written.get("defer").is_none()).then(|| Tree::plain("true", span));
     let written = with_key(with_key(written, "defer", defer), "validate", file.validate.clone());
     Piece {

@@ -9,25 +9,41 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_doc::template::{Value, recording};
+use muster_doc::{Node, Tree};
 use muster_pki::{RecipeAuthority, SecretForm, SecretShape, ssh_public_key};
 use muster_types::Redacted;
 use parking_lot::Mutex;
 use regex::Regex;
 
+use crate::compile::context::noting;
 use crate::redact::{BYTES_MIN, MARK, Redactor};
 
 /// What ends a word in addresses and in files of settings.
 const SEPARATORS: &str = "\"'=,;:@&?()[]{}<>";
 
+/// Certificates and public SSH keys, which are made from secrets but are none.
+const PUBLIC_KEYS: &str = "-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----|AAAA[BC]3NzaC1[A-Za-z0-9+/=]+";
+/// Begins the text that stands for a secret whose value is not known.
+const UNKNOWN_SECRET: &str = "<secret ";
+
 /// What lies between the parts of a text that may be secret: line breaks, hidden secrets, certificates and public keys.
-static PUBLIC: LazyLock<Regex> = LazyLock::new(|| {
-    let certificate = "-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----";
-    Regex::new(&format!("\n|{MARK}|{certificate}|AAAA[BC]3NzaC1[A-Za-z0-9+/=]+")).expect("the expression is valid")
+static PUBLIC: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(&format!("\n|{MARK}|{PUBLIC_KEYS}")).expect("the expression is valid"));
+
+/// What may differ between two renderings of a text that is no secret.
+static HARMLESS: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(&format!(r"{PUBLIC_KEYS}|<(certificate|public key) from the secret [^>]*>|\s"))
+        .expect("the expression is valid")
 });
+
+static OTHER_SSH_KEY: LazyLock<String> = LazyLock::new(|| other_key(SecretForm::SshKey));
+static OTHER_AUTHORITY: LazyLock<String> = LazyLock::new(|| other_key(SecretForm::Authority));
 
 thread_local! {
     /// Whether the rendering on this thread gets other values in place of secrets.
     static IS_PROBE: Cell<bool> = const { Cell::new(false) };
+    /// How often the renderings on this thread have asked for secrets.
+    static USES: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Adds the derived texts of renderings to a redactor.
@@ -40,6 +56,7 @@ pub(in crate::compile) struct DerivedSecrets {
 /// Templates get all secrets through this: one text, or a mapping of them.
 pub(in crate::compile) fn use_secret(value: Value) -> Value {
     recording::start();
+    USES.set(USES.get().wrapping_add(1));
     if !IS_PROBE.get() {
         return value;
     }
@@ -48,6 +65,38 @@ pub(in crate::compile) fn use_secret(value: Value) -> Value {
     }
     let names = value.try_iter().into_iter().flatten();
     Value::from_pairs(names.map(|name| (name.to_string(), use_secret(value.get_item(&name).unwrap_or_default()))))
+}
+
+/// Runs a rendering, and also returns whether it has asked for a secret.
+pub(super) fn noting_secrets<T>(render: impl FnOnce() -> T) -> (T, bool) {
+    let before = USES.get();
+    let result = render();
+    (result, USES.get() != before)
+}
+
+/// Runs a rendering with other values in place of all secrets. It leaves no trace in the rendering around it.
+pub(super) fn with_other_secrets<T>(render: impl FnOnce() -> T) -> T {
+    let was_probe = IS_PROBE.replace(true);
+    let ((result, _), _) = recording::record(|| noting(render));
+    IS_PROBE.set(was_probe);
+    result
+}
+
+/// Whether a value depends on a secret. `other` is its rendering with other secrets, or null if that has failed.
+pub(super) fn is_derived(value: &Tree, other: Option<&Tree>) -> bool {
+    match &value.node {
+        Node::Null => false,
+        Node::Scalar(scalar) => other.and_then(Tree::as_str).is_none_or(|other| {
+            other != scalar.text && HARMLESS.replace_all(other, "") != HARMLESS.replace_all(&scalar.text, "")
+        }),
+        Node::Seq(items) => {
+            let others = other.and_then(Tree::as_seq).unwrap_or_default();
+            items.iter().enumerate().any(|(position, item)| is_derived(item, others.get(position)))
+        }
+        Node::Map(entries) => {
+            entries.iter().any(|(key, value)| is_derived(value, other.and_then(|other| other.get(&key.text))))
+        }
+    }
 }
 
 impl DerivedSecrets {
@@ -117,12 +166,14 @@ fn decoded(text: &str) -> Option<String> {
 
 /// A value that differs in all letters and digits, but has the same format, so that filters still accept it.
 fn other_value(secret: &str) -> String {
-    let key = |form| SecretShape { bytes: 32, form }.placeholder();
+    if let Some(name) = secret.strip_prefix(UNKNOWN_SECRET) {
+        return format!("{UNKNOWN_SECRET}{}", other_value(name));
+    }
     if ssh_public_key(secret).is_some() {
-        return key(SecretForm::SshKey);
+        return OTHER_SSH_KEY.clone();
     }
     if RecipeAuthority::parse(secret).is_some() {
-        return key(SecretForm::Authority);
+        return OTHER_AUTHORITY.clone();
     }
 
     let next = |letter: char| match letter {
@@ -134,5 +185,11 @@ fn other_value(secret: &str) -> String {
         _ if letter.is_alphanumeric() => char::from_u32(u32::from(letter) + 1).unwrap_or('x'),
         _ => letter,
     };
-    secret.chars().map(next).collect()
+    let other: String = secret.chars().map(next).collect();
+    if other == secret { other + "x" } else { other }
+}
+
+/// It is random, so that it also differs from the placeholder of a key that does not exist yet.
+fn other_key(form: SecretForm) -> String {
+    SecretShape { bytes: 32, form }.generate().map(|key| key.expose().clone()).unwrap_or_default()
 }

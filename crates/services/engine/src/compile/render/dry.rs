@@ -16,7 +16,9 @@ use crate::compile::render::NodeConfig;
 use crate::compile::{Compiled, HookKind, Member, Members, NodeValues, OtherAddresses, RenderFault};
 
 /// Documentation addresses (RFC 5737) as placeholders for unknown ones.
-const TRIAL_ADDRESS: [u8; 3] = [192, 0, 2];
+pub(super) const TRIAL_ADDRESS: [u8; 3] = [192, 0, 2];
+/// The placeholder for published values.
+pub(super) const TRIAL_VALUE: &str = "unknown";
 
 /// Facts of a small machine.
 fn trial_facts() -> NodeFacts {
@@ -91,7 +93,7 @@ impl Compiled {
     }
 
     /// The minimum number of nodes of each group as joined members, and the nodes that are rendered.
-    fn trial_members(&self) -> (Members, Vec<(NodeName, GroupName)>) {
+    pub(in crate::compile) fn trial_members(&self) -> (Members, Vec<(NodeName, GroupName)>) {
         let mut members = Members::default();
         let mut tried = Vec::new();
         for spec in &self.spec.groups {
@@ -103,7 +105,7 @@ impl Compiled {
                 let [a, b, c] = TRIAL_ADDRESS;
                 let last = u8::try_from(members.0.len() % 254 + 1).unwrap_or(1);
                 let addresses = vec![IpAddr::from([a, b, c, last])];
-                let values = NodeValues::placeholders("unknown");
+                let values = NodeValues::placeholders(TRIAL_VALUE);
                 let member = Member { group: spec.name.clone(), addresses, facts: Some(trial_facts()), values };
                 members.0.insert(name, member);
             }

@@ -6,19 +6,51 @@ use muster_cloudinit::{STEPS_MAX, full_unit_name, plain_path};
 use muster_doc::template::{Value, to_value};
 use muster_doc::{Diagnostic, Node, Tree, codes};
 
+use super::derived::{noting_secrets, with_other_secrets};
 use super::reloads::child;
 use super::variables::WithName;
-use super::{packages, users};
+use super::{packages, private_files, users};
 use crate::compile::Compiled;
 use crate::compile::from_recipe::pieces::{PieceSource, Shape};
 use crate::compile::group::Part;
 
+/// Renders a part once more, with other secrets. `None` stands for a part that uses no secret.
+pub(super) type Probe<'a> = Option<&'a dyn Fn() -> Tree>;
+
 impl Compiled {
     /// Returns cloud-configs with at most one typed step each.
     pub(super) fn render_part(&self, part: &Part, scope: &Value) -> Result<Vec<Tree>, Vec<Diagnostic>> {
-        let render = |scope: &Value| shaped(part, self.templates.render(&part.tree, scope, &self.sources)?);
-        let Some(each) = &part.each else { return render(scope) };
-        let list = self.templates.render(each, scope, &self.sources)?;
+        self.render_inspecting(part, scope, |tree, probe| {
+            if self.has_private_files {
+                private_files::mark(tree, probe);
+            }
+            private_files::remove_notes(tree);
+        })
+    }
+
+    /// The same, where `inspect` sees the result for each item.
+    pub(super) fn render_inspecting(
+        &self,
+        part: &Part,
+        scope: &Value,
+        mut inspect: impl FnMut(&mut Tree, Probe<'_>),
+    ) -> Result<Vec<Tree>, Vec<Diagnostic>> {
+        // `other_scope` is given if the scope itself may have got something from a secret.
+        let mut render = |scope: &Value, other_scope: Option<Value>| {
+            let (tree, uses_secrets) = noting_secrets(|| self.templates.render(&part.tree, scope, &self.sources));
+            let mut tree = tree?;
+            let probed_scope = other_scope.as_ref().unwrap_or(scope);
+            let probe = || with_other_secrets(|| self.templates.render_partly(&part.tree, probed_scope, &self.sources));
+            inspect(&mut tree, if uses_secrets || other_scope.is_some() { Some(&probe) } else { None });
+            shaped(part, tree)
+        };
+        let Some(each) = &part.each else { return render(scope, None) };
+        let (list, uses_secrets) = noting_secrets(|| self.templates.render(each, scope, &self.sources));
+        let list = list?;
+        let other_items = uses_secrets.then(|| {
+            items_of(&with_other_secrets(|| self.templates.render_partly(each, scope, &self.sources)))
+                .unwrap_or_default()
+        });
         let refuse =
             |message: String, hint| vec![Diagnostic::error(codes::READ_TYPE, message, hint).at(list.span, "this list")];
         let Some(items) = items_of(&list) else {
@@ -37,8 +69,10 @@ impl Compiled {
 
         let mut names = BTreeSet::new();
         let mut trees = Vec::new();
-        for value in items {
-            for tree in render(&Value::from_object(WithName { scope: scope.clone(), name: "item", value }))? {
+        let with_item = |value| Value::from_object(WithName { scope: scope.clone(), name: "item", value });
+        for (position, value) in items.into_iter().enumerate() {
+            let other_item = other_items.as_ref().map(|items| items.get(position).cloned().unwrap_or_default());
+            for tree in render(&with_item(value), other_item.map(with_item))? {
                 if let Some(name) = name_of(&tree).filter(|name| !names.insert((*name).to_owned())) {
                     return Err(refuse(
                         format!("two items of `each` give `{name}`"),

@@ -174,7 +174,7 @@ impl Script {
                 self.put(&name, &file.content);
             }
 
-            let mode = file.mode.map(|mode| format!("{mode:o}")).unwrap_or_default();
+            let mode = file.new_mode().map(|mode| format!("{mode:o}")).unwrap_or_default();
             let owner = file.owner.as_ref().map(|owner| {
                 format!("{}:{}", owner.user.as_deref().unwrap_or("0"), owner.group.as_deref().unwrap_or("0"))
             });
@@ -227,7 +227,7 @@ impl Script {
         let mut numbers = Vec::new();
         for &path in paths {
             let mut steps = edit.new.steps.iter().filter_map(file_of).filter(|file| file.path == *path);
-            let is_private = steps.any(|file| file.mode.is_some_and(|mode| mode & 0o004 == 0));
+            let is_private = steps.any(|file| file.new_mode().is_some_and(|mode| mode & 0o004 == 0));
             let subject = Subject::Validator { path: path.clone(), is_private };
             let number = self.add_command(subject, edit.origins.rules.validators[path].expose(), VALIDATOR_TIMEOUT_S);
             self.call("exists", &[&number, path]);

@@ -69,7 +69,8 @@ impl Undoer<'_> {
             return (if step_sets_defaults { current[0] } else { mode }, Ids::UNCHANGED);
         };
         let steps: Vec<&FileStep> = self.wanted_files().filter(|step| step.path == *path).collect();
-        if step_sets_defaults && steps.iter().any(|step| !step.append && step.owner.is_none()) {
+        let sets_root = |step: &&FileStep| !step.append && step.owner.is_none() && step.private_mode.is_none();
+        if step_sets_defaults && steps.iter().any(sets_root) {
             return (current[0], Ids::UNCHANGED);
         }
 

@@ -1,0 +1,92 @@
+//! Tests which files become private because of a secret.
+
+use std::collections::BTreeMap;
+
+use muster_cloudinit::{StepKind, parse_document};
+use muster_engine::compile::Compiled;
+use muster_types::Redacted;
+
+use super::common::{compile_beside, name, rendered};
+
+const FILE: &str = r#"
+cluster: shop
+secrets: { db: env:DB }
+vars: { login: "app:{{ secrets.db }}", sites: { open: text, closed: "{{ secrets.db }}" } }
+groups:
+  web:
+    recipe: keys
+    files:
+      /direct: "password={{ secrets.db }}"
+      /derived: "{{ vars.login | hash }}"
+      /of-account: { content: "{{ secrets.db }}", owner: "app:users" }
+      /of-group: { content: "{{ secrets.db }}", owner: "root:app" }
+      /with-mode: { content: "{{ secrets.db }}", mode: "0644" }
+      /asks-only: "{% if secrets.db is defined %}login{% endif %}"
+      "/sites/{{ item.key }}": { content: "{{ item.value }}", each: "{{ vars.sites }}" }
+      /tree: { template: recipes/tree }
+    cloud_init:
+      write_files: [{ path: /beside, content: text }, { path: /of-cloud-config, content: "{{ secrets.db }}" }]
+"#;
+const RECIPE: &str = r#"
+secrets: { ca: { as: ca }, login: { as: ssh-key } }
+files:
+  /ca.crt: "{{ secrets.ca | ca_certificate }}"
+  /node.crt: "{{ secrets.ca | certificate([node.name]) }}"
+  /node.key: "{{ secrets.ca | private_key([node.name]) }}"
+  /login: "{{ secrets.login }}"
+  /login.pub: "{{ secrets.login | ssh_public_key }}"
+"#;
+const PRIVATE: [(&str, u32); 9] = [
+    ("/derived", 0o600),
+    ("/direct", 0o600),
+    ("/login", 0o600),
+    ("/node.key", 0o600),
+    ("/of-account", 0o600),
+    ("/of-cloud-config", 0o600),
+    ("/of-group", 0o640),
+    ("/sites/closed", 0o600),
+    ("/tree/secret", 0o700),
+];
+
+fn shop() -> Compiled {
+    let scripts = [("tree/secret", "#!/bin/sh\nPIN={{ secrets.db }}\n"), ("tree/plain", "#!/bin/sh\ntrue\n")];
+    compile_beside(&[("keys/recipe.yaml", RECIPE), scripts[0], scripts[1]], FILE)
+}
+
+fn private_files(compiled: &Compiled) -> BTreeMap<String, u32> {
+    let document = parse_document(&rendered(compiled, "web-1").document).expect("a valid document");
+    assert_eq!(document.warnings, []);
+    let files = document.steps.into_iter().filter_map(|step| {
+        let StepKind::File(file) = step.kind else { return None };
+        Some((file.path, file.private_mode?))
+    });
+    files.collect()
+}
+
+#[test]
+fn the_same_files_are_private_whatever_the_values_of_the_secrets() {
+    let expected = BTreeMap::from(PRIVATE.map(|(path, mode)| (path.to_owned(), mode)));
+    let mut compiled = shop();
+    assert_eq!(private_files(&compiled), expected);
+
+    let shapes = compiled.wanted_secrets().clone();
+    for value in ["a-long-password", "7", "+/+"] {
+        let generated = shapes.iter().map(|(name, shape)| (name.clone(), shape.generate().unwrap()));
+        compiled.give_secrets(generated.chain([("db".to_owned(), Redacted::new(value.to_owned()))]).collect());
+        assert_eq!(private_files(&compiled), expected, "{value}");
+    }
+}
+
+#[test]
+fn adopted_nodes_with_readable_files_keep_their_documents() {
+    let documents = |compiled: &Compiled| [(name("web-1"), Redacted::new(rendered(compiled, "web-1").document))].into();
+    let mut stored = shop();
+    stored.has_private_files = false;
+    assert_eq!(private_files(&stored), BTreeMap::new());
+
+    for nodes in [shop(), stored] {
+        let mut adopted = shop();
+        adopted.keep_readable_files(&documents(&nodes));
+        assert_eq!(rendered(&adopted, "web-1").hash, rendered(&nodes, "web-1").hash);
+    }
+}
