@@ -42,7 +42,7 @@ def folder(tmp_path, monkeypatch):
 def controller():
     with subprocess.Popen([PROGRAM, "serve", "--jsonl", "--listen=127.0.0.1:0"], stdout=subprocess.PIPE) as process:
         serving = json.loads(process.stdout.readline())
-        token = command("operator", "add", "laptop").strip()
+        token = command("operator", "add", "laptop", "--role", "operate").strip()
         yield {"server": serving["address"], "fingerprint": serving["fingerprint"], "token": token}
         command("operator", "rm", "laptop", "--yes")
         process.terminate()

@@ -184,6 +184,7 @@ impl SecretForm {
 
 /// A file that is written to each node.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct RecipeFile {
     pub path: Spanned<String>,
     pub content: FileContent,
@@ -192,6 +193,10 @@ pub struct RecipeFile {
     /// A list or mapping for whose items it is repeated; it may be a template.
     pub each: Option<Tree>,
     pub mode: Option<String>,
+    /// Whether it is a script or program of a tree, and so is executable without a `mode`.
+    pub is_program: bool,
+    /// Whether a content that looks like a mistake is meant.
+    pub is_verbatim: bool,
     pub owner: Option<Tree>,
     /// A shell command that must accept the file; a scalar that may be a template.
     pub validate: Option<Tree>,

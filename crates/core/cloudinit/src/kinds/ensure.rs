@@ -138,7 +138,8 @@ impl Listed for Ensure {
     }
 }
 
-fn variables(fields: &mut Fields, tree: &Tree) -> BTreeMap<String, Redacted<String>> {
+/// Reads the key `env`.
+pub(crate) fn variables(fields: &mut Fields, tree: &Tree) -> BTreeMap<String, Redacted<String>> {
     let mut variables = BTreeMap::new();
     for (key, value) in present(tree, "env").and_then(|env| fields.mapping(env, "`env`")).unwrap_or_default() {
         let name = &key.text;

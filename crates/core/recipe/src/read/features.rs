@@ -92,6 +92,8 @@ fn removal_script(
         is_deferred: false,
         each: None,
         mode: Some("0600".to_owned()),
+        is_program: false,
+        is_verbatim: false,
         owner: None,
         validate: None,
         changed_by_commands: false,

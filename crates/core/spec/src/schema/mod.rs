@@ -91,7 +91,12 @@ fn cloud_config() -> Entries {
     let irreversible = text("Why reverting it could lose data; the plan marks it").example("it migrates the database");
     let command = json!({"type": "object", "required": ["command"], "properties": {
         "command": line.clone().example("make install"),
-        "rerun": flag("Whether it runs again after it was changed").defaults_to(false).example(true),
+        "env": json!({
+            "description": "Environment variables of the command and its `undo`; they can contain secrets",
+            "type": ["object", "null"],
+            "additionalProperties": {"type": ["string", "number", "boolean"]},
+        }).example(json!({"MYSQL_PWD": "{{ secrets.db_password }}"})),
+        "rerun": flag("Whether it runs again after it was changed; with `env`, that is the default").defaults_to(false).example(true),
         "repeat": flag("Whether it runs again when it returns to a machine that has run it").defaults_to(true).example(false),
         "timeout": timeout(),
         "undo": undo.clone(),

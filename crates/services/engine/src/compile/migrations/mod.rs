@@ -4,6 +4,7 @@
 
 pub(super) mod edition;
 mod machine_hashes;
+mod readable_files;
 pub(super) mod stored_file;
 mod template_rules;
 
