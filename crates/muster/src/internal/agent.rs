@@ -50,6 +50,10 @@ impl Command {
     pub(super) fn run(self) -> u8 {
         let code = match self {
             Self::MachineAgent { bootstrap } => {
+                // The agent is also the way to repair a machine, so it starts without the link.
+                if let Err(error) = super::program_link::create() {
+                    failure(&error);
+                }
                 fs_err::read_to_string(bootstrap).map(|text| run(AgentStart::new(Redacted::new(text))))
             }
             Self::NodeAgent => muster_provider_local::agent_start().map(run),

@@ -3,6 +3,7 @@
 mod agent;
 mod controller_socket;
 mod node_backup;
+mod program_link;
 mod restore_host;
 mod supervisor;
 mod tunnel;

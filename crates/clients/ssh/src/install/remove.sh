@@ -48,6 +48,8 @@ before_deletion || exit $?
 if [ -d "$data/vpn" ] && [ -x "$program" ]; then "$program" vpn-tunnel --stop "$data/vpn" 9<&- || exit 1; fi
 rm -rf "$data" "${program%/*}" /run/muster-services /run/systemd/system/*.d/muster-service.conf
 rm -f /etc/needrestart/conf.d/muster-agent.conf
+if [ -L /run/muster/bin/muster ]; then rm -f /run/muster/bin/muster; fi
+rmdir /run/muster/bin /run/muster 2>/dev/null
 # An agent that was not running has left these, with which systemd would skip each start of the unit.
 for path in /etc/systemd/system/*.d/muster-service-*.conf /run/systemd/system/*.d/muster-service-*.conf; do
     [ -e "$path" ] || continue
