@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use muster_sys::session::UserIds;
 use muster_task::template::fill;
 use muster_task::{DataFile, TaskSpec};
 use tempfile::TempDir;
@@ -29,7 +30,7 @@ pub(crate) struct RunFolder {
 
 impl RunFolder {
     /// Also removes the folders of workers that were killed, and kept ones that have expired.
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(crate) fn new(user: Option<&UserIds>) -> io::Result<Self> {
         let on_disk =
             Some(PathBuf::from("/var/tmp")).filter(|folder| folder.is_dir() && std::env::var_os("TMPDIR").is_none());
         let parent = on_disk.unwrap_or_else(std::env::temp_dir);
@@ -49,6 +50,11 @@ impl RunFolder {
         }
         let (prefix, mode) = (format!("{PREFIX}{}-", std::process::id()), std::fs::Permissions::from_mode);
         let private = tempfile::Builder::new().prefix(&prefix).permissions(mode(0o700)).tempdir_in(parent)?;
+        if let Some(user) = user {
+            // The account may pass through the folder, in which only the worker writes.
+            fs_err::os::unix::fs::chown(private.path(), None, Some(user.gid))?;
+            fs_err::set_permissions(private.path(), mode(0o710))?;
+        }
         let path = private.path().join("work");
         fs_err::create_dir(&path)?;
         // A container may run as any user.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use muster_sys::launch::{Launch, Launched, Launcher};
 use muster_sys::process::{Usage, reap};
-use muster_sys::session::{End, Session, SessionError, signal_group, why_not_executed};
+use muster_sys::session::{End, Session, SessionError, UserIds, signal_group, why_not_executed};
 use muster_task::{Outcome, RunId};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -40,6 +40,8 @@ pub(crate) struct Environment<'a> {
     pub(crate) place: Option<&'a SlotGroup>,
     /// Other programs run in the same cgroup, and its owner cleans it up.
     pub(crate) shared: bool,
+    /// `None` for the account of the worker.
+    pub(crate) user: Option<&'a UserIds>,
 }
 
 /// The progress of stopping a run that did not end by itself.
@@ -92,7 +94,11 @@ fn start(
     let launch = Launch {
         command: order.command,
         environment: order.environment,
-        session: Session { folder: order.directory.map(Path::to_owned), ..Session::default() },
+        session: Session {
+            folder: order.directory.map(Path::to_owned),
+            user: around.user.cloned(),
+            ..Session::default()
+        },
         ends_with_thread: true,
         files: [order.input, stdout.as_fd(), stderr.as_fd()],
         cgroup: around.place.map(SlotGroup::folder),

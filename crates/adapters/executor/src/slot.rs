@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use muster_containers::Engine;
 use muster_sys::launch::Launcher;
 use muster_sys::process::Usage;
+use muster_sys::session::UserIds;
 use muster_sys::watchdog::adopt_orphans;
 use muster_task::template::fill;
 use muster_task::{DataFile, Ended, Outcome, Output, Run, Stream, TaskSpec};
@@ -39,6 +40,8 @@ pub struct Shared {
     /// The environment of every run, without the task's own variables.
     environment: BTreeMap<String, String>,
     containers: Option<Engine>,
+    /// The account of the programs that run outside of containers, if it is not the worker's.
+    user: Option<UserIds>,
     pub(crate) null: File,
     runtime: tokio::runtime::Handle,
 }
@@ -77,7 +80,13 @@ impl Shared {
             adopt_orphans()?;
         }
         let null = fs_err::File::open("/dev/null")?.into_parts().0;
-        Ok(Self { scope, environment, containers, null, runtime: tokio::runtime::Handle::current() })
+        Ok(Self { scope, environment, containers, user: None, null, runtime: tokio::runtime::Handle::current() })
+    }
+
+    /// Only root can start programs as another account.
+    #[must_use]
+    pub fn with_user(self, user: Option<UserIds>) -> Self {
+        Self { user, ..self }
     }
 }
 
@@ -136,7 +145,8 @@ impl Slot {
         [stdout, stderr]: [&mut Collector<'_>; 2],
     ) -> (Outcome, Finished) {
         let spec = &*assignment.spec;
-        let own = match (spec.directory.is_none() || spec.container.is_some()).then(RunFolder::new).transpose() {
+        let needs_folder = spec.directory.is_none() || spec.container.is_some();
+        let own = match needs_folder.then(|| RunFolder::new(self.shared.user.as_ref())).transpose() {
             Ok(own) => own,
             Err(error) => {
                 return (not_started(format!("cannot create its folder: {error}"), &error), Finished::default());
@@ -199,7 +209,12 @@ impl Slot {
         let (run, command) = (assignment.run.id, ["/proc/self/exe", DATA_COMMAND, verb].map(str::to_owned));
         let (directory, input) = (Some(folder), self.shared.null.as_fd());
         let order = ProcessRun { run, command: &command, environment: &environment, directory, until, input };
-        let around = Environment { stop_signal: &self.stop_signal, place: self.place.as_ref(), shared: false };
+        let around = Environment {
+            stop_signal: &self.stop_signal,
+            place: self.place.as_ref(),
+            shared: false,
+            user: self.shared.user.as_ref(),
+        };
         let running =
             || process::run(&mut self.launcher, &order, &around, &mut self.buffer, [&mut *stdout, &mut *stderr]);
         retry_on_shortage(&self.stop_signal, run, running).0
@@ -263,7 +278,12 @@ impl Slot {
         let directory = spec.directory.as_deref().map(Path::new).or(submitted_from);
         let input = self.shared.null.as_fd();
         let order = ProcessRun { run, command: &command, environment: &environment, directory, until, input };
-        let around = Environment { stop_signal: &self.stop_signal, place: self.place.as_ref(), shared: false };
+        let around = Environment {
+            stop_signal: &self.stop_signal,
+            place: self.place.as_ref(),
+            shared: false,
+            user: self.shared.user.as_ref(),
+        };
         let (outcome, usage) = retry_on_shortage(&self.stop_signal, run, || {
             process::run(&mut self.launcher, &order, &around, &mut self.buffer, [&mut *stdout, &mut *stderr])
         });
@@ -281,7 +301,12 @@ impl Slot {
     }
 
     pub(crate) fn environment_of_run(&self) -> Environment<'_> {
-        Environment { stop_signal: &self.stop_signal, place: self.place.as_ref(), shared: true }
+        Environment {
+            stop_signal: &self.stop_signal,
+            place: self.place.as_ref(),
+            shared: true,
+            user: self.shared.user.as_ref(),
+        }
     }
 
     pub(crate) fn clear(&self) {

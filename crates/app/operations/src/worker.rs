@@ -12,7 +12,9 @@ use muster_cluster::context::Context;
 use muster_executor::{Engine, Settings};
 use muster_queue_port::WorkSource;
 use muster_stdx::{OnError, Supervisor};
+use muster_sys::accounts::Database;
 use muster_sys::cgroup::Cgroups;
+use muster_sys::session::UserIds;
 use muster_sys::watchdog::Guarded;
 use muster_task::{Attach, QueueName, Resources};
 use muster_types::ByteSize;
@@ -39,8 +41,31 @@ pub struct WorkerRequest {
     /// Empty: all.
     pub queues: Vec<QueueName>,
     pub timeout: Option<Duration>,
+    /// The account of the tasks that run outside of containers.
+    pub user: Option<String>,
     /// The connection to the watchdog that has started this process.
     pub guarded: Guarded,
+}
+
+/// The account as which a worker of root starts the programs of tasks.
+struct TaskAccount {
+    ids: UserIds,
+    variables: [(String, String); 3],
+}
+
+impl TaskAccount {
+    fn find(name: &str) -> Result<Self, Failure> {
+        if !nix::unistd::geteuid().is_root() {
+            return Err(Failure::usage("only root can run tasks as another account", "leave out `--user`"));
+        }
+        let database = Database::system();
+        let Some(user) = database.user(name)? else {
+            return Err(Failure::usage(format!("there is no account `{name}`"), "`getent passwd` lists the accounts"));
+        };
+        let ids = UserIds { uid: user.uid, gid: user.gid, groups: database.groups_of(&user)? };
+        let variables = [("HOME", user.home), ("USER", user.name.clone()), ("LOGNAME", user.name)];
+        Ok(Self { ids, variables: variables.map(|(name, value)| (name.to_owned(), value)) })
+    }
 }
 
 /// Runs tasks until a signal or the timeout stops it.
@@ -49,6 +74,7 @@ pub async fn run(
     source: Arc<dyn WorkSource>,
     context: &Context,
 ) -> Result<ExitStatus, Failure> {
+    let account = request.user.as_deref().map(TaskAccount::find).transpose()?;
     let containers = containers(&*context.reporter).await?;
     let total = total(&request)?;
     let hello = Attach {
@@ -75,11 +101,13 @@ pub async fn run(
     }
     let reporter = Arc::clone(&context.reporter);
     let secret = secret_variables();
-    let environment = std::env::vars().filter(|(name, _)| !secret.contains(&name.as_str())).collect();
+    let inherited = std::env::vars().filter(|(name, _)| !secret.contains(&name.as_str()));
+    let environment = inherited.chain(account.iter().flat_map(|account| account.variables.clone())).collect();
     let config = Config {
         hello,
         environment,
         containers,
+        user: account.map(|account| account.ids),
         lease: Arc::new(move |since_boot| deadline.set(since_boot)),
         tell: Arc::new(move |notice| report(&*reporter, &notice)),
     };

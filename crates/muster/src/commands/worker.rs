@@ -55,6 +55,9 @@ pub(crate) struct Args {
     /// Stop after this time, as with Ctrl-C
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
+    /// Run tasks outside of containers as this account; the worker itself must run as root
+    #[arg(long, value_name = "ACCOUNT")]
+    user: Option<String>,
     /// Set by the watchdog process
     #[arg(skip)]
     guarded: Option<Guarded>,
@@ -127,9 +130,9 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     muster_sys::limits::raise_open_files()?;
-    let Args { queue, name, cpus, memory, gpus, resources, labels, queues, timeout, guarded } = args;
+    let Args { queue, name, cpus, memory, gpus, resources, labels, queues, timeout, user, guarded } = args;
     let guarded = guarded.expect("`guard` started this process");
-    let request = WorkerRequest { name, cpus, memory, gpus, resources, labels, queues, timeout, guarded };
+    let request = WorkerRequest { name, cpus, memory, gpus, resources, labels, queues, timeout, user, guarded };
     worker::run(request, queue.work_source(context)?, context).await
 }
 

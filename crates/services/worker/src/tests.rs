@@ -180,6 +180,7 @@ fn start(cpus: u64) -> Running {
         hello: Attach { name: "here".to_owned(), total, ..Attach::default() },
         environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
         containers: None,
+        user: None,
         lease: Arc::new(|_| {}),
         tell: Arc::new(move |notice| reported.lock().push(notice)),
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 use muster_executor::{Engine, Shared};
 use muster_queue_port::{QueueError, WorkSource};
 use muster_stdx::{Backoff, OnError, Supervisor};
+use muster_sys::session::UserIds;
 use muster_task::{Attach, WorkerId};
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +26,8 @@ pub struct Config {
     /// The environment of its runs.
     pub environment: BTreeMap<String, String>,
     pub containers: Option<Engine>,
+    /// The account of the programs that run outside of containers, if it is not the worker's.
+    pub user: Option<UserIds>,
     /// Called with the end of the worker's lease, as time since boot; zero means that it has no lease.
     pub lease: Arc<dyn Fn(Duration) + Send + Sync>,
     /// Called with notices for people.
@@ -86,8 +89,8 @@ impl Worker {
 
     /// Works until it is stopped. When this returns, no process of a run is left.
     pub async fn run(self, stops: Stops) -> Result<(), WorkerError> {
-        let Config { hello, environment, containers, lease: leased, tell } = self.config;
-        let shared = Shared::new(environment, containers).map_err(WorkerError::Executor)?;
+        let Config { hello, environment, containers, user, lease: leased, tell } = self.config;
+        let shared = Shared::new(environment, containers).map_err(WorkerError::Executor)?.with_user(user);
         let (run_queue, outbox) = (Arc::new(RunQueue::new(hello.total.clone())), Arc::new(Outbox::default()));
         let slots = Arc::new(Slots::new(Arc::clone(&run_queue), Arc::clone(&outbox), Arc::new(shared)));
         let result = loop {
