@@ -23,6 +23,7 @@ check: { source: check.sh }
 packages: [haproxy, dnsmasq-base]
 ports: ["{{ vars.dns_port }}"]
 without_login: [{ port: "{{ vars.dns_port }}", what: the addresses of services }]
+admit: [{ port: "{{ vars.dns_port }}", from: everybody }]
 files:
   /etc/haproxy/conf.d/00.defaults.cfg: { source: defaults.cfg }
   /etc/systemd/system/haproxy.service.d/services.conf: { source: services.conf }

@@ -42,10 +42,16 @@ describe() {
     case $1 in all) echo "all ports" ;; ssh) echo sshd ;; *) echo "port $1" ;; esac
 }
 
+defeats_admin_from() { grants "$1" | grep -qx '22 everybody' && ! grants "$1" | grep -qx 'ssh everybody'; }
+
 check_firewall() {
     grants "$new/firewall.nft" >"$work/new"
-    if grep -qx '22 everybody' "$work/new" && ! grep -qx 'ssh everybody' "$work/new"; then
-        echo "warning: everybody reaches port 22 in spite of \`admin_from\`, since the group or a recipe declares it; \`port_sources\` limits it"
+    if defeats_admin_from "$new/firewall.nft"; then
+        # The plan could not ask a new machine, and asks only once.
+        verdict=opens_access
+        [ "$MUSTER_REASON" = change ] || [ "$provider" = ssh ] || verdict=warning
+        if [ -s "$old/firewall.nft" ] && defeats_admin_from "$old/firewall.nft"; then verdict=warning; fi
+        echo "$verdict: everybody reaches port 22 in spite of \`admin_from\`, since the group or a recipe declares it; \`port_sources\` limits it"
     fi
     [ -s "$old/firewall.nft" ] || return 0
     [ -s "$new/firewall.nft" ] || { echo "opens_access: everybody gains access to all ports"; return; }

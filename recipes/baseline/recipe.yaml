@@ -52,7 +52,6 @@ vars:
       keys:
         port: { type: number, min: 1, max: 65535 }
         from: { type: list, items: *network, help: "if it is empty, only the nodes and `trusted_networks`" }
-  close_internal_ports: { type: bool, default: true, help: whether only the nodes reach the ports that recipes and services use among themselves }
   trusted_networks: { type: list, default: [], items: *network, help: "networks that may reach every port, as the nodes of the cluster do" }
   firewall_rules: { type: list, default: [], items: { type: text }, help: rules of nftables that come before the recipe's }
   time: { type: bool, default: true, help: whether chrony keeps the time }
@@ -68,10 +67,16 @@ vars:
 
 let:
   own_sources: "{{ vars.port_sources | selectattr('port', 'in', group.listening.declared) | list }}"
-  closed_ports: "{{ group.listening.internal if vars.close_internal_ports else [] }}"
-  public_ports: "{{ group.listening.declared | reject('in', let.closed_ports + let.own_sources | map(attribute='port') | list) | list }}"
+  public_ports: "{{ group.listening.declared | reject('in', group.listening.internal + let.own_sources | map(attribute='port') | list) | list }}"
+  sources:
+    - { from: "{{ vars.trusted_networks }}" }
+    - { port: "{{ let.public_ports }}", from: "{{ vars.ports_from }}" }
+    - { port: "{{ let.public_ports | select('in', group.listening.of_group) | list }}", from: "{{ vars.ports_from or ['everybody'] }}" }
   chrony_folder: { path: /etc/chrony.conf, content: "confdir /etc/chrony/conf.d\n", append: true, defer: true }
   uses_ptp: "{{ vars.time and vars.ptp }}"
+
+# The networks that the file names for this firewall also pass the filter for ports without a safe login.
+admit: "{{ vars.port_sources + let.sources if vars.firewall else [] }}"
 
 check: { source: check.sh, timeout: 5m }
 

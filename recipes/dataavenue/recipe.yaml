@@ -15,6 +15,7 @@ roles:
     description: serves the interface on port 8080, and runs its transfers
     packages: [ca-certificates, curl, openssh-client]
     ports: [8080]
+    without_tls: [{ port: 8080, what: Data Avenue }]
     files:
       /var/lib/dataavenue/muster/dataavenue/admin.key: { template: access_key.j2, mode: "0600" }
       /etc/dataavenue/headers: { template: headers.j2, mode: "0600" }
@@ -33,6 +34,7 @@ roles:
     starts: [memcached]
     packages: [python3-swift, memcached]
     ports: [80]
+    without_tls: [{ port: 80, what: the object storage }]
     disks: [/srv/objects]
     files:
       /etc/swift/swift.conf: { source: swift.conf }

@@ -73,6 +73,7 @@ roles:
       /opt/galaxy: ["galaxy=={{ vars.version }}{{ '\npsycopg[binary]' if vars.postgresql }}"]
     ports: [8080]
     internal_ports: [2051, 7377]
+    without_tls: [{ port: 8080, what: Galaxy }]
     files:
       /etc/galaxy/galaxy.yml: { template: galaxy.yml.j2, mode: "0640", owner: "root:galaxy" }
       /etc/galaxy/admin.json: { template: admin.json.j2, mode: "0600" }

@@ -174,6 +174,7 @@ roles:
         key: https://apt.grafana.com/gpg.key
         packages: [grafana]
     ports: [3000]
+    without_tls: [{ port: 3000, what: Grafana }]
     files:
       /etc/grafana/muster.env: { template: grafana.env.j2, mode: "0600" }
       /etc/systemd/system/grafana-server.service.d/settings.conf: { template: grafana.conf.j2 }

@@ -25,7 +25,7 @@ vars:
         login: { type: bool, default: true, help: whether the proxy asks for a password }
         users: { type: list, items: { type: text }, default: [], help: the logins that are admitted; by default all }
         upstream_ca: { type: text, default: "", pattern: "(/[A-Za-z0-9._:/-]+)?", help: "if the application speaks TLS, the file on the proxy with its CA" }
-        direct: { type: bool, default: false, help: whether other machines may also reach the port without the proxy }
+        direct: { type: bool, default: false, help: "whether other machines may also reach the port without the proxy; for a port of a recipe, those that `admit` names" }
 
 secrets:
   password: { bytes: 24, help: password of the login `admin` }
@@ -56,6 +56,7 @@ roles:
         find: test ! -e /etc/caddy/Caddyfile || package_has_file caddy /etc/caddy/Caddyfile || echo the sites in /etc/caddy/Caddyfile
     packages: [caddy, apache2-utils, curl]
     ports: ["{{ vars.http_port }}", "{{ vars.https_port }}"]
+    admit: [{ port: ["{{ vars.http_port }}", "{{ vars.https_port }}"], from: everybody }]
     without_login:
       - { port: "{{ vars.http_port }}", what: redirections to HTTPS }
       - port: "{{ vars.https_port }}"

@@ -31,6 +31,7 @@ roles:
     ports: [5672, 15672]
     internal_ports: [4369, 25672]
     without_login: [{ port: 4369, what: the names and ports of Erlang's nodes }]
+    without_tls: [{ port: [5672, 15672, 25672], what: RabbitMQ }]
     files:
       /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }
       # Read only at a node's first start, so that a change of members restarts no node.

@@ -16,6 +16,8 @@ secrets:
 data:
   installation: { kind: disposable, paths: [/opt/spark/jars, /opt/spark/conf] }
 packages: ["{{ system.java }}"]
+# Any node can run a driver, which takes the first of these ports that is free.
+without_login: [{ port: "{{ range(4040, 4057) | list }}", what: "the page of an application, while it runs" }]
 pip:
   /opt/spark: ["pyspark=={{ vars.version }}"]
 cloud_init:
@@ -66,7 +68,7 @@ roles:
       notebooks: { paths: /var/lib/jupyter }
     needs: [master]
     ports: [8888]
-    without_login: [{ port: 4040, what: "the page of an application, while it runs" }]
+    without_tls: [{ port: 8888, what: JupyterLab }]
     vars:
       libraries: { type: list, items: { type: text }, default: [], help: further packages from PyPI for notebooks }
       prefix: { type: text, default: "", pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in a proxy }

@@ -26,7 +26,7 @@ data:
 starts: [containerd, docker.socket, docker]
 packages: "{{ system.docker }}"
 internal_ports: [7946]
-without_login: [{ port: 4789, what: "overlay networks, by VXLAN" }]
+without_login: [{ port: 4789, what: "overlay networks, by VXLAN", forgeable: true }]
 disks: [/var/lib/docker]
 files:
   /etc/docker/daemon.json: { source: daemon.json }
@@ -66,6 +66,7 @@ roles:
       tokens:
         when: replicated
         packages: [socat]
+        internal_ports: [2378]
         files:
           /etc/docker/swarm-ca.crt: { template: ca.crt.j2 }
           /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600", needed_by_data: false }

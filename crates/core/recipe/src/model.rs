@@ -43,6 +43,10 @@ pub struct Role {
     pub port_vars: Vec<String>,
     /// A list of `{port, what}` whose values may be templates: what other machines can use without a login.
     pub without_login: Option<Tree>,
+    /// The same for the ports that take passwords or tokens without TLS.
+    pub without_tls: Option<Tree>,
+    /// A list of `{port, from}` whose values may be templates: who may reach such ports besides the cluster.
+    pub admit: Option<Tree>,
     /// The ports that it closes to other machines; a tree, since they may be templates.
     pub closes: Option<Tree>,
     /// The units that its packages and commands start; a tree, since they may be templates.

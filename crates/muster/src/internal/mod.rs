@@ -3,6 +3,7 @@
 mod agent;
 mod controller_socket;
 mod node_backup;
+mod port_filter;
 mod program_link;
 mod restore_host;
 mod supervisor;
@@ -45,6 +46,9 @@ pub(crate) enum Command {
     /// Makes, restores or serves the backups of a node; started by its units and by the owner
     #[command(hide = true, subcommand)]
     NodeBackup(node_backup::Command),
+    /// Loads, checks or removes the port filter of a node; started by its configuration and at a boot
+    #[command(hide = true, subcommand)]
+    PortFilter(port_filter::Command),
     /// Runs the tunnel of a node in a VPN; started by the agent
     #[command(hide = true)]
     VpnTunnel(tunnel::Args),
@@ -117,6 +121,7 @@ impl Command {
             }
             Self::ServiceWatchdog => ExitCode::from(muster_agent::run_watchdog()),
             Self::NodeBackup(command) => node_backup::run(&command),
+            Self::PortFilter(command) => port_filter::run(command),
             Self::VpnTunnel(args) => tunnel::run(args).into(),
             Self::CopyHelper { send } => {
                 muster_sys::limits::raise_open_files().ok();

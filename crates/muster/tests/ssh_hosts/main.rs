@@ -22,6 +22,7 @@ mod kills;
 mod lab;
 mod machines;
 mod operation;
+mod ports;
 mod recovery;
 mod refusals;
 mod removal;

@@ -15,6 +15,7 @@ mod kept;
 pub mod lineage;
 pub mod machine;
 mod membership;
+pub mod port_filter;
 mod revocation;
 pub mod rotation;
 mod route;

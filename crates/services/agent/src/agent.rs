@@ -40,6 +40,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>, has_gossip: bool) -
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     machine::add(parts, &applier);
+    crate::port_filter::add(parts, &applier);
     crate::certificates::add(parts, &applier);
     checks::routes::add(parts, &applier);
     exec::routes::add(parts, &applier);

@@ -13,6 +13,7 @@ mod membership;
 mod migrations;
 mod node;
 mod parts;
+pub mod port_filter;
 pub mod relay;
 mod resources;
 mod routes;

@@ -11,6 +11,7 @@ mod finding;
 mod ignore;
 mod recipe_folder;
 mod results;
+mod scan;
 mod snapshot;
 mod spare_hosts;
 mod unit_restarts;
@@ -89,7 +90,7 @@ pub struct RecipeTest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Scenario {
-    /// Create the cluster, and store data
+    /// Create the cluster, store data, and scan its ports from outside
     Create,
     /// Add a node to each group whose `count` is a range, and remove it, under load
     Scale,
@@ -132,6 +133,8 @@ struct Trial<'a> {
     cluster: String,
     file: String,
     groups: &'a [GroupSpec],
+    /// The nodes of a new cluster.
+    desired: &'a [DesiredNode],
     /// The first node of each group for which the recipe declares data.
     with_data: &'a [DesiredNode],
     spares: Option<&'a SpareHosts>,
@@ -173,7 +176,8 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         fs_err::write(&file, cluster_file(&cluster, &plan.cluster))?;
     }
     let (file, program) = (file.display().to_string(), std::env::current_exe()?);
-    let mut with_data = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
+    let desired = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
+    let mut with_data = desired.clone();
     let is_own = |data: &DeclaredData| data.key.split('/').next() == Some(&request.name);
     with_data.retain(|node| node.name.index() == Some(1) && node.recipes.data.iter().any(is_own));
     let ignore = IgnoreList::new(&plan.ignore);
@@ -187,6 +191,7 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         cluster,
         file,
         groups: &compiled.spec.groups,
+        desired: &desired,
         with_data: &with_data,
         spares: spares.as_ref(),
         program,
@@ -259,7 +264,9 @@ fn cluster_file(name: &str, cluster: &Tree) -> String {
     let is_on_hosts = cluster.get("ssh").is_some_and(|settings| settings.get("open_all_ports").is_some());
     let provider = if is_on_hosts { "ssh" } else { DEFAULT_PROVIDER };
     let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(provider, span))];
-    emit(&cluster.merged(&Tree::map(own, span)))
+    // With this key, sandbox nodes filter their ports as other machines do.
+    let filtered = Tree::map([("admit", Tree::seq(Vec::new(), span))], span).merged(cluster);
+    emit(&filtered.merged(&Tree::map(own, span)))
 }
 
 impl Trial<'_> {
@@ -279,9 +286,15 @@ impl Trial<'_> {
 
     async fn play(&self, scenario: Scenario, follows_create: bool) -> Vec<Finding> {
         let mut changes = Changes::new(self, follows_create);
+        let mut exposed = Vec::new();
         let playing = async {
             match scenario {
-                Scenario::Create => self.create().await?,
+                Scenario::Create => {
+                    self.start_cluster().await?;
+                    // The commands of the test may start servers of their own.
+                    exposed = Box::pin(self.scan()).await?;
+                    self.write_and_verify().await?;
+                }
                 Scenario::Units => Box::pin(self.restart_units()).await?,
                 Scenario::Scale => self.scale().await?,
                 Scenario::Crash => self.crash().await?,
@@ -306,7 +319,9 @@ impl Trial<'_> {
             Ok(())
         };
         let end = playing.await;
-        changes.into_findings(end)
+        let mut findings = changes.into_findings(end);
+        findings.append(&mut exposed);
+        findings
     }
 
     fn report_unused_ignore(&self, results: &mut [ScenarioResult]) {
@@ -332,11 +347,19 @@ impl Trial<'_> {
     }
 
     async fn create(&self) -> Step {
+        self.start_cluster().await?;
+        self.write_and_verify().await
+    }
+
+    async fn start_cluster(&self) -> Step {
         // The user has allowed that for the hosts, which may have the data of an earlier test.
         let groups = self.groups.iter().filter(|_| self.spares.is_some());
         let allowed: Vec<String> = groups.map(|group| format!("--allow-destroy=@{}", group.name)).collect();
         let args: Vec<&str> = ["up", &self.file].into_iter().chain(allowed.iter().map(String::as_str)).collect();
-        self.muster(&args).await?;
+        self.muster(&args).await
+    }
+
+    async fn write_and_verify(&self) -> Step {
         self.eventually(&self.plan.write).await?;
         self.verify().await
     }

@@ -33,6 +33,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         | Kind::Volumes
         | Kind::Data
         | Kind::Access
+        | Kind::PortFilters
         | Kind::Checks
         | Kind::Backups
         | Kind::Configuration => None,

@@ -34,6 +34,8 @@ pub struct Ensure {
     pub variables: BTreeMap<String, Redacted<String>>,
     /// The full name of the unit that has to be started first.
     pub after: Option<String>,
+    /// Whether it runs before packages are installed, which may start their servers at once.
+    pub is_before_packages: bool,
     /// Of the command.
     pub timeout: Option<Duration>,
 }
@@ -94,7 +96,7 @@ impl Declared for Ensure {
 }
 
 impl Listed for Ensure {
-    const KEYS: &[&str] = &["test", "command", "undo", "user", "env", "after", "timeout"];
+    const KEYS: &[&str] = &["test", "command", "undo", "user", "env", "after", "before_packages", "timeout"];
     const CLASS: Class = Class::Converge;
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -112,6 +114,7 @@ impl Listed for Ensure {
             user: fields.optional_text(tree, "user"),
             variables: variables(fields, tree),
             after: fields.optional_text(tree, "after").map(|name| full_unit_name(&name)),
+            is_before_packages: fields.flag(tree, "before_packages", false),
             timeout: entry.timeout,
             test: test?,
             command: command?,
@@ -120,7 +123,11 @@ impl Listed for Ensure {
     }
 
     fn position(&self) -> Position {
-        self.after.as_ref().map_or(Position::InList, |unit| Position::After(format!("units[{unit}]")))
+        match &self.after {
+            Some(unit) => Position::After(format!("units[{unit}]")),
+            None if self.is_before_packages => Position::BeforePackages,
+            None => Position::InList,
+        }
     }
 
     fn output(&self) -> Option<Output<'_>> {

@@ -54,6 +54,8 @@ pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts
         internal_ports,
         internal_port_vars,
         without_login: map.get("without_login").filter(|tree| !tree.is_null()).cloned(),
+        without_tls: map.get("without_tls").filter(|tree| !tree.is_null()).cloned(),
+        admit: map.get("admit").filter(|tree| !tree.is_null()).cloned(),
         closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
         starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),
         reload: parts::reload(map, out),

@@ -40,8 +40,13 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
+    let has_filter = crate::port_filter::has_settings();
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
+    if has_filter {
+        // The `undo` of its step has not run if the agent has loaded it. A machine that cannot filter has nothing to remove.
+        crate::port_filter::unload().ok();
+    }
     crate::certificates::remove_all(state_dir, Path::new("/")).await?;
     restored.note(crate::resources::backups::remove_leftovers(Path::new("/")).err().map(|error| error.to_string()));
 

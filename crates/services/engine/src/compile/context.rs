@@ -10,6 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use muster_api::port_filter::Source;
 use muster_api::{AGENT_PORT, NodeFacts};
 use muster_doc::Spanned;
 use muster_doc::template::{Enumerator, Object, Value, error_with_hint, to_value};
@@ -115,6 +116,14 @@ impl NodeValue {
     /// All addresses; peers use the first one.
     pub fn addresses(&self) -> &[IpAddr] {
         &self.addresses
+    }
+
+    /// The addresses from which it connects to its peers: also those in its site, and in the named networks of the file.
+    pub(super) fn source_addresses(&self) -> Vec<IpAddr> {
+        let interfaces = self.facts.as_ref().map_or(&[][..], |facts| &facts.interfaces);
+        let named = self.networks.0.values().filter_map(|selectors| NetworkSelector::choose(selectors, interfaces));
+        let others = named.map(|found| found.address).chain(self.values.addresses.site);
+        self.addresses.iter().copied().chain(others).collect()
     }
 
     /// The address that peers use.
@@ -259,12 +268,16 @@ impl Object for NetworksValue {
 }
 
 /// `group.listening` in templates.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Listening {
     /// Of the group, its recipes and its services, which name no protocol.
     pub(super) declared: BTreeSet<u16>,
     /// Those of them that only the cluster's nodes need.
     pub(super) internal: BTreeSet<u16>,
+    /// Those of them that the group itself lists under `ports`.
+    pub(super) of_group: BTreeSet<u16>,
+    /// The networks that `admit` of the file names, by port.
+    pub(super) admitted: BTreeMap<u16, BTreeSet<Source>>,
     /// Muster's own, apart from that of the agent.
     pub(super) own: BTreeSet<(&'static str, u16)>,
 }
@@ -272,9 +285,15 @@ pub(super) struct Listening {
 impl Listening {
     fn value(&self) -> Value {
         let own = |wanted| self.own.iter().filter(|(protocol, _)| *protocol == wanted).map(|(_, port)| *port).collect();
+        let admission = |(port, sources): (&u16, &BTreeSet<Source>)| {
+            let networks: Value = sources.iter().map(|source| Value::from(source.to_string())).collect();
+            Value::from_pairs([("port", Value::from(*port)), ("from", networks)])
+        };
         Value::from_pairs([
             ("declared", self.declared.iter().copied().collect()),
             ("internal", self.internal.iter().copied().collect()),
+            ("of_group", self.of_group.iter().copied().collect()),
+            ("admitted", self.admitted.iter().map(admission).collect()),
             ("agent", Value::from(AGENT_PORT)),
             ("tcp", own("tcp")),
             ("udp", own("udp")),
@@ -447,6 +466,11 @@ impl ClusterView {
     /// In the order of the file, and within a group by number.
     pub fn nodes(&self) -> &[Arc<NodeValue>] {
         &self.nodes
+    }
+
+    /// The nodes that have joined. The configuration that is being rendered has to follow changes of them.
+    pub(super) fn joined_nodes(&self) -> Vec<Arc<NodeValue>> {
+        joined(&self.groups)
     }
 
     /// The nodes of a group by number; none if there is no such group.

@@ -18,6 +18,9 @@ pub type KeptDefaults = BTreeMap<String, String>;
 /// The key for `fixed_address` of `vpn`, whose kept value is `false`.
 pub(crate) const FIXED_ADDRESS: &str = "vpn.fixed_address";
 
+/// The key with the value `false` in a version whose nodes have no port filter. The next file does not keep it, so its plan asks.
+pub(crate) const PORT_FILTER: &str = "port_filter";
+
 /// The kept values, ready to be merged with the variables of a file.
 #[derive(Default)]
 pub(super) struct KeptValues(BTreeMap<String, Tree>);
@@ -130,6 +133,7 @@ pub(super) fn remaining<'a>(
     if let Some(value) = kept.get(FIXED_ADDRESS).filter(|_| may_lack_fixed_address(spec)) {
         remaining.insert(FIXED_ADDRESS.to_owned(), value.clone());
     }
+    remaining.extend(kept.get(PORT_FILTER).map(|value| (PORT_FILTER.to_owned(), value.clone())));
     remaining
 }
 

@@ -101,11 +101,24 @@ pub struct RecipeSettings {
     pub is_disposable: bool,
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
+    /// Known after the trial rendering.
+    pub port_access: PortAccess,
     pub access: Vec<AccessSpec>,
     /// The part of [`Rendered::origins`] that is the same for all its nodes.
     pub origins: muster_api::Origins,
     /// By the names of those of its recipes that list systems.
     pub systems: BTreeMap<String, SupportedSystems>,
+}
+
+/// Who may reach the ports of a group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PortAccess {
+    /// The ports without a safe login, and those that `admit` names. The filter covers them unless they admit everybody.
+    pub unsafe_ports: BTreeSet<u16>,
+    /// The ports that may answer any machine.
+    pub for_everybody: BTreeSet<u16>,
+    /// What a machine with a forged address gets, by port.
+    pub forgeable: BTreeMap<u16, String>,
 }
 
 /// Which lasting data of a group is backed up, by key. Its volumes have the keys `volume/NAME`.

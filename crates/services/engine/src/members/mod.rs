@@ -1,5 +1,6 @@
 //! Tracks the member list of a run, which templates use, and propagates changes to the nodes.
 
+pub(crate) mod admissions;
 pub(crate) mod networks;
 pub(crate) mod rings;
 pub(crate) mod seeds;

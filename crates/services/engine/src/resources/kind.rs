@@ -29,6 +29,8 @@ kinds! {
     Data,
     /// The settings of firewall and sshd that recipes make.
     Access,
+    /// The filters for the ports of recipes that have no safe login.
+    PortFilters,
     /// What has left the configuration of nodes.
     Configuration,
     /// What recipes and validators say about the changes of nodes.

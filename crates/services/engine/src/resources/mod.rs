@@ -16,6 +16,7 @@ pub(crate) mod kind;
 mod networks;
 pub mod notify;
 pub(crate) mod orders;
+mod port_filters;
 pub(crate) mod resource;
 pub(crate) mod reverted_ports;
 pub mod schedules;
@@ -45,6 +46,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         Kind::Volumes => Some(&volumes::Volumes),
         Kind::Data => Some(&data::Data),
         Kind::Access => Some(&access::AccessSettings),
+        Kind::PortFilters => Some(&port_filters::PortFilters),
         Kind::Configuration => Some(&configuration::Configuration),
         Kind::Checks => Some(&checks::Checks),
         Kind::Backups => Some(&backups::Backups),

@@ -9,6 +9,9 @@ roles:
   server:
     description: serves the list
     packages: [busybox]
+    # Only the cluster reaches this port. One that is public, or has a login and TLS, goes only under `ports`.
+    ports: ["{{ vars.port }}"]
+    without_login: [{ port: "{{ vars.port }}", what: the list of clients }]
     files:
       /etc/systemd/system/NAME.service: { template: server.service.j2 }
       /srv/NAME/clients: { template: clients.j2 }

@@ -54,6 +54,8 @@ pub enum Code {
     PortLeft,
     /// A port should be open, but is not.
     PortMissing,
+    /// A port answers a machine outside the cluster, and is declared neither as public nor as having a safe login.
+    PortExposed,
     /// An entry of `ignore` in a built-in recipe matches nothing.
     IgnoreUnused,
     /// A built-in recipe ignores an open port or a running unit that is not listed as kept.

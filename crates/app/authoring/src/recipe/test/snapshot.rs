@@ -54,6 +54,14 @@ impl Trial<'_> {
     }
 }
 
+impl Snapshot {
+    /// The TCP ports on which a node listens, apart from those that the kernel chooses.
+    pub(super) fn tcp_ports(&self, node: &NodeName) -> BTreeSet<u16> {
+        let ports = self.0.get(node).into_iter().flat_map(|state| &state.ports);
+        ports.filter_map(|port| port.strip_prefix("tcp/")?.parse().ok()).collect()
+    }
+}
+
 /// Leaves out the files that Muster generates to run the steps of recipes.
 fn configured_files(record: &NodeRecord) -> Result<BTreeSet<String>, String> {
     let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());

@@ -1,7 +1,7 @@
 //! Finds the values that a cluster keeps in place of the present defaults. Each version has its own.
 
 use muster_app::error::Failure;
-use muster_engine::compile::KeptDefaults;
+use muster_engine::compile::{FormerDefaults, KeptDefaults};
 use muster_types::ClusterName;
 
 use super::current;
@@ -16,6 +16,7 @@ pub(crate) fn of_cluster(cluster: &ClusterName, context: &Context) -> Result<Kep
     let documents = context.documents_of(cluster);
     let current = current::read(&documents)?;
     let mut kept = current.map(|current| current.bundle.kept_defaults()).transpose()?.unwrap_or_default();
+    FormerDefaults::end_with_version(&mut kept);
     kept.extend(muster_engine::backups::restored_defaults(&documents)?);
     Ok(kept)
 }

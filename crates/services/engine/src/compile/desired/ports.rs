@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use muster_api::port_filter::Source;
 use muster_doc::Spanned;
 use muster_failover::{Check, Definition};
 use muster_spec::{ClusterSpec, GroupSpec};
@@ -10,6 +11,7 @@ use muster_types::{Candidate, GroupName, NodeSet};
 
 use crate::compile::context::Listening;
 use crate::compile::group::Group;
+use crate::members::admissions::Admissions;
 use crate::members::services::Definitions;
 use crate::members::settings::GossipSettings;
 use crate::members::vpn::VpnSection;
@@ -24,6 +26,7 @@ pub(in crate::compile) fn add(
     let gossip = spec.section::<GossipSettings>();
     let of_programs = of_services(spec, ports_of);
     let of_balancers = of_services(spec, port_of_balancer);
+    let admissions = spec.section::<Admissions>();
     for group in &spec.groups {
         let mut own = BTreeSet::from([("tcp", gossip.port), ("udp", gossip.port), ("tcp", muster_failover::PORT)]);
         if let Some(vpn) = &vpn {
@@ -38,8 +41,24 @@ pub(in crate::compile) fn add(
         public.extend(group.publish.iter().map(|published| published.target));
         public.extend(of_balancers.iter().filter_map(of_group));
         let others = prepared.ports.iter().copied().chain(of_programs.iter().filter_map(of_group)).collect();
-        prepared.listening = Arc::new(Listening { declared: &public | &others, internal: &others - &public, own });
+        prepared.listening = Arc::new(Listening {
+            declared: &public | &others,
+            internal: &others - &public,
+            of_group: group.ports.iter().copied().collect(),
+            admitted: admitted(&admissions, &group.name),
+            own,
+        });
     }
+}
+
+fn admitted(admissions: &Admissions, group: &GroupName) -> BTreeMap<u16, BTreeSet<Source>> {
+    let mut sources: BTreeMap<u16, BTreeSet<Source>> = BTreeMap::new();
+    for admission in admissions.of_group(group) {
+        for port in admission.ports.iter().flatten() {
+            sources.entry(*port).or_default().extend(&admission.sources);
+        }
+    }
+    sources
 }
 
 /// Each port with a group that may have it.
@@ -79,7 +98,7 @@ fn port_of_balancer(service: &Definition) -> Vec<(&str, u16)> {
     service.balancer.iter().map(|balancer| (balancer.nodes.as_str(), balancer.listen)).collect()
 }
 
-fn port_of_url(url: &str) -> Option<u16> {
+pub(in crate::compile) fn port_of_url(url: &str) -> Option<u16> {
     let (scheme, rest) = url.split_once("://")?;
     let written = rest.split(['/', '?']).next()?.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     Some(written.unwrap_or(if scheme == "https" { 443 } else { 80 }))

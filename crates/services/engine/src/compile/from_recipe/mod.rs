@@ -62,7 +62,7 @@ pub(super) struct FromRecipes {
     pub(super) data: Vec<(usize, Tree)>,
     /// The same for how it is backed up.
     pub(super) backups: Vec<(usize, Tree)>,
-    /// `without_login`, `closes` and `starts`, each as a mapping with that key.
+    /// `starts` and the keys about the access to ports, each as a mapping with that key.
     pub(super) declarations: Vec<Piece>,
     pub(super) for_owner: RecipeSettings,
     /// Whether its machines hold data.
@@ -296,8 +296,15 @@ fn function<'r>(recipe: &'r Recipe, role: Option<&str>, span: Span, out: &mut Ve
 /// The keys that describe a part of a recipe, and add nothing to the cloud-config.
 fn declarations(role: &Role) -> Vec<Piece> {
     let mut pieces = Vec::new();
-    for (condition, Role { without_login, closes, starts, .. }) in role.sections() {
-        for (key, tree) in [("without_login", without_login), ("closes", closes), ("starts", starts)] {
+    for (condition, section) in role.sections() {
+        let keys = [
+            ("without_login", &section.without_login),
+            ("without_tls", &section.without_tls),
+            ("admit", &section.admit),
+            ("closes", &section.closes),
+            ("starts", &section.starts),
+        ];
+        for (key, tree) in keys {
             let tree = tree.as_ref().map(|tree| Tree::map([(key, tree.clone())], tree.span));
             pieces.extend(tree.map(|tree| Piece::of_recipe(tree, when(condition))));
         }

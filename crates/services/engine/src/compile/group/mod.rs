@@ -58,7 +58,7 @@ pub(super) struct Group {
     pub(super) data: Vec<(usize, Prepared)>,
     /// The same for how data is backed up.
     pub(super) backups: Vec<(usize, Prepared)>,
-    /// `without_login`, `closes` and `starts` of its recipes.
+    /// `starts` of its recipes, and their keys about the access to ports.
     declarations: Vec<Part>,
     /// Known after the trial rendering.
     pub(super) open_ports: BTreeSet<OpenPort>,

@@ -7,7 +7,8 @@ use super::stored_file;
 use crate::compile::Source;
 use crate::compile::assemble::SECTIONS;
 use crate::compile::kept_defaults::{
-    FIXED_ADDRESS, KeptDefaults, KeptInGroup, UsedRole, file_in_document, may_lack_fixed_address, vars_of_group,
+    FIXED_ADDRESS, KeptDefaults, KeptInGroup, PORT_FILTER, UsedRole, file_in_document, may_lack_fixed_address,
+    vars_of_group,
 };
 use crate::compile::load::{Loader, with_inventories};
 
@@ -15,7 +16,6 @@ const HOMES: &str = "slurm/homes";
 const PRODUCTION: &str = "slurm/production";
 const ACL: &str = "gluster/acl";
 
-/// `close_internal_ports` of `baseline` is not among them, since its new default closes a hole.
 const BUILT_IN: [(&str, &str); 4] =
     [(HOMES, "local"), (PRODUCTION, "false"), ("slurm/node_names", "cluster"), (ACL, "false")];
 
@@ -80,6 +80,18 @@ impl FormerDefaults {
     /// The values of a cluster to which such a version has applied this very file.
     pub fn of_applied_file(self) -> KeptDefaults {
         if self.has_edition { KeptDefaults::new() } else { self.values }
+    }
+
+    /// The same for the stored version of that file. Repairs use it, and must not close a port that no plan has named.
+    pub fn of_stored_version(self) -> KeptDefaults {
+        let mut values = self.of_applied_file();
+        values.insert(PORT_FILTER.to_owned(), "false".to_owned());
+        values
+    }
+
+    /// Removes the values that only a stored version has, and that the next file of a cluster does not get.
+    pub fn end_with_version(values: &mut KeptDefaults) {
+        values.remove(PORT_FILTER);
     }
 
     /// The values of nodes with these documents. The file may have got or lost the edition since they were applied.

@@ -3,6 +3,7 @@
 //! These parts run later than the conversion of the state: each needs the compiled file, and what nodes, providers or backups report.
 
 pub(super) mod edition;
+pub(super) mod internal_ports;
 mod machine_hashes;
 mod readable_files;
 pub(super) mod stored_file;

@@ -43,7 +43,7 @@ impl Compiled {
                 origins.units.push(unit);
             }
             let entries: Vec<Tree> = map.list("without_login", false, &mut out);
-            for port in entries.iter().filter_map(|entry| open_ports::entry(entry, &mut out)?.0) {
+            for port in entries.iter().flat_map(|entry| open_ports::entries(entry, &mut out)).filter_map(|it| it.port) {
                 origins.recipes.insert(Item::Port(port).to_string(), recipe.clone());
             }
         }

@@ -1,0 +1,154 @@
+//! Plans the changes of port filters: asks before a port that is in use closes or opens, and where none can be filtered.
+
+mod entries;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::{StreamExt as _, stream};
+use muster_api::Condition;
+use muster_api::port_filter::{FILE, PortFilter, Source};
+use muster_cloudinit::{Step, StepKind};
+use muster_plan::{Action, ResourceChange, Verb};
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::EngineError;
+use crate::agents::script::{Access, NodeScript};
+use crate::compile::DesiredNode;
+use crate::inspect::foreign_data::host_of;
+use crate::members::admissions::{CAN_FILTER, beyond, everybody};
+use crate::report::file_changes::Comparison;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct PortFilters;
+
+/// How the filter of one node changes.
+pub(super) struct Transition {
+    node: DesiredNode,
+    /// The networks that lose their access, by port.
+    losses: BTreeMap<u16, BTreeSet<Source>>,
+    /// The networks that gain it, by port.
+    gains: BTreeMap<u16, BTreeSet<Source>>,
+    /// The forgeable ports that no node of the cluster has filtered so far.
+    first_forgeable: BTreeSet<u16>,
+    machine: Machine,
+}
+
+/// What is known about the machine of a node.
+enum Machine {
+    /// It does not exist yet.
+    New,
+    Unknown,
+    Probed {
+        can_filter: bool,
+        sshd_ports: BTreeSet<u16>,
+        listening: BTreeSet<u16>,
+    },
+}
+
+#[async_trait]
+impl Resource for PortFilters {
+    type Seen = Vec<Transition>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        let probes: Vec<_> = transitions(inputs).into_iter().map(|(it, verb)| with_probe(inputs, it, verb)).collect();
+        Ok(stream::iter(probes).buffered(inputs.engine.config.concurrency_max).collect().await)
+    }
+
+    fn plan(&self, _: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        Ok(ResourcePlan::of(entries::of(&seen)))
+    }
+
+    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        // A filter is a step of its node's configuration.
+        Vec::new()
+    }
+
+    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+        // Agents repair their filters, and report a failure as a warning.
+        Vec::new()
+    }
+}
+
+fn transitions(PlanInputs { engine, desired_state, prepared }: PlanInputs<'_>) -> Vec<(Transition, Verb)> {
+    let nodes = prepared.desired.iter().filter(|node| !node.recipes.port_access.unsafe_ports.is_empty());
+    let nodes: BTreeMap<_, _> = nodes.map(|node| (&node.name, node)).collect();
+    if nodes.is_empty() {
+        return Vec::new();
+    }
+    let comparison = Comparison::new(engine, desired_state, prepared);
+    let is_filtered_somewhere =
+        |port: &u16| nodes.keys().any(|node| filter_in(&comparison.applied(node, Verb::Keep)).ports.contains_key(port));
+
+    let mut transitions = Vec::new();
+    let is_changed = |action: &&Action| !action.extra && !matches!(action.verb, Verb::Keep | Verb::Remove);
+    for action in prepared.plan.actions().iter().filter(is_changed) {
+        let Some((node, steps)) =
+            nodes.get(&action.node).and_then(|node| Some((*node, comparison.render(&node.name, 0)?)))
+        else {
+            continue;
+        };
+        let (old, new) = (filter_in(&comparison.applied(&node.name, action.verb)), filter_in(&steps));
+        let access = &node.recipes.port_access;
+        let forgeable = access.forgeable.keys().filter(|port| new.ports.contains_key(*port));
+        let transition = Transition {
+            node: node.clone(),
+            losses: difference(&access.unsafe_ports, &old, &new),
+            gains: difference(&access.unsafe_ports, &new, &old),
+            first_forgeable: forgeable.filter(|port| !is_filtered_somewhere(port)).copied().collect(),
+            machine: Machine::New,
+        };
+        if !transition.losses.is_empty() || !transition.gains.is_empty() {
+            transitions.push((transition, action.verb));
+        }
+    }
+    transitions
+}
+
+/// The networks that one filter admits and the other does not.
+fn difference(ports: &BTreeSet<u16>, one: &PortFilter, other: &PortFilter) -> BTreeMap<u16, BTreeSet<Source>> {
+    let sources = |filter: &PortFilter, port| filter.ports.get(port).cloned().unwrap_or_else(everybody);
+    let differences = ports.iter().map(|port| (*port, beyond(&sources(one, port), &sources(other, port))));
+    differences.filter(|(_, sources)| !sources.is_empty()).collect()
+}
+
+fn filter_in(steps: &[Step]) -> PortFilter {
+    let found = steps.iter().find_map(|step| match &step.kind {
+        StepKind::File(file) if file.path == FILE => serde_json::from_slice(&file.content).ok(),
+        _ => None,
+    });
+    found.unwrap_or_default()
+}
+
+async fn with_probe(inputs: PlanInputs<'_>, transition: Transition, verb: Verb) -> Transition {
+    if transition.losses.is_empty() {
+        return transition;
+    }
+    let (config, prepared, node) = (&inputs.engine.config, inputs.prepared, &transition.node);
+    let is_new = matches!(verb, Verb::Create | Verb::Replace);
+    let address = prepared.observation.machine(&node.name).and_then(|machine| machine.addresses.first());
+    let address = address.filter(|_| !is_new && matches!(prepared.replies.get(&node.name), Some(Ok(_))));
+    let link = address.map(|address| config.links.node(&node.name, *address));
+    let was_configured = prepared.observation.records.get(&node.name).is_some_and(|record| record.document.is_some());
+
+    let machine = match (&link, config.providers.existing_hosts().zip(host_of(node))) {
+        (Some(link), _) => probe(Access::Agent(&**link)).await,
+        (None, Some((hosts, host))) => probe(Access::Login(hosts, host)).await,
+        (None, None) if is_new || !was_configured => Machine::New,
+        (None, None) => Machine::Unknown,
+    };
+    Transition { machine, ..transition }
+}
+
+async fn probe(access: Access<'_>) -> Machine {
+    let script = muster_cloudinit::host::script(&[CAN_FILTER, include_str!("probe.sh")].concat());
+    let Ok(answer) = NodeScript::new(&script, PROBE_TIMEOUT).stdout(access).await else { return Machine::Unknown };
+    let ports = |kind: &str| answer.lines().filter_map(|line| line.strip_prefix(kind)?.trim().parse().ok()).collect();
+    Machine::Probed {
+        can_filter: !answer.lines().any(|line| line == "cannot_filter"),
+        sshd_ports: ports("sshd"),
+        listening: ports("listens"),
+    }
+}
