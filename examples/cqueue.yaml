@@ -1,7 +1,8 @@
 # A queue of containers on this machine, with CQueue's REST interface: one node keeps the tasks, two run them in Docker.
 #
 #   muster up examples/cqueue.yaml
-#   curl -X POST -d'{"image":"ubuntu", "cmd":["echo", "hello"]}' http://localhost:8080/task
+#   muster exec master-1 -- cat /etc/cqueue/headers >headers
+#   curl -H @headers -X POST -d'{"image":"ubuntu", "cmd":["echo", "hello"]}' http://localhost:8080/task
 #   muster scale cqueue worker=4
 #   muster down cqueue
 cluster: cqueue

@@ -13,6 +13,7 @@ vars:
 secrets:
   broker_password: { bytes: 24, as: text, help: password of the master and the workers for RabbitMQ }
   results_password: { bytes: 24, as: text, help: password of the master and the workers for Redis }
+  token: { bytes: 24, as: text, help: "what clients of the REST interface send as `Authorization: Bearer`; at least 16 characters" }
 
 files:
   /etc/muster/cqueue.env: { template: cqueue.env.j2, mode: "0600" }
@@ -25,6 +26,7 @@ roles:
     description: RabbitMQ with the tasks, Redis with their results, and the REST interface
     vars:
       retries: { type: number, default: 0, min: 0, max: 20, help: how often a failed task is repeated }
+      needs_token: { type: bool, default: true, help: whether the REST interface asks for the token; behind a proxy with a login it need not }
     data:
       tasks:
         folders: /var/lib/rabbitmq/mnesia
@@ -40,13 +42,19 @@ roles:
         no_backup: results would not match the tasks after a restore, so clients have to store those that they need
     check: { source: check.sh }
     starts: [epmd.socket, epmd, rabbitmq-server, redis-server]
-    packages: [rabbitmq-server, redis-server]
+    packages: [rabbitmq-server, redis-server, curl]
     ports: ["{{ vars.port }}"]
     internal_ports: [5672, 6379]
     without_login:
-      - { port: "{{ vars.port }}", what: "running programs on all workers, and reading their results" }
+      - { port: "{{ vars.port }}", what: "{{ 'running programs on all workers, and reading their results' if not vars.needs_token }}" }
       - { port: 4369, what: the names and ports of Erlang's nodes }
+    without_tls:
+      - { port: "{{ vars.port }}", what: "{{ 'the REST interface' if vars.needs_token }}" }
+      - { port: [5672, 25672], what: RabbitMQ }
+      - { port: 6379, what: Redis }
     files:
+      /var/lib/cqueue-frontend/muster/serve.token: { template: token.j2, mode: "0600", needed_by_data: false }
+      /etc/cqueue/headers: { template: headers.j2, mode: "0600", needed_by_data: false }
       /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }
       /etc/rabbitmq/definitions.json: { template: definitions.json.j2, mode: "0640", owner: "root:rabbitmq" }
       /etc/redis/redis.conf: { template: redis.conf.j2, mode: "0640", owner: "root:redis" }
@@ -58,16 +66,24 @@ roles:
         command: systemctl start rabbitmq-server; systemctl restart rabbitmq-server
       - { name: redis, files: [/etc/redis/redis.conf], command: systemctl restart redis-server }
       - name: frontend
-        files: [/etc/systemd/system/cqueue-frontend.service, /etc/muster/cqueue.env]
+        files: [/etc/systemd/system/cqueue-frontend.service, /etc/muster/cqueue.env, /var/lib/cqueue-frontend/muster/serve.token]
         command: systemctl daemon-reload && systemctl enable --quiet cqueue-frontend && systemctl restart cqueue-frontend
     health:
       ports: [5672, 6379]
-      urls: ["http://{{ node.url_host }}:{{ vars.port }}/metrics"]
+      # Checks also run on a node that still waits for this configuration, and so for the file.
+      command: >-
+        test ! -e /etc/cqueue/headers ||
+        curl -fsS -o /dev/null -m 5 --noproxy '*' -H @/etc/cqueue/headers http://{{ node.url_host }}:{{ vars.port }}/metrics
       timeout: 2m
 
   worker:
     description: runs tasks, each in a separate container or directly on the node
     needs: [master]
+    vars:
+      task_user: { type: text, default: cqueue, pattern: "[a-z_][a-z0-9_.-]*", help: the account of tasks that run outside of containers; the recipe creates only `cqueue` }
+    check: { source: check-worker.sh }
+    cloud_init:
+      users: [{ name: cqueue, system: true, homedir: /var/lib/cqueue, shell: /usr/sbin/nologin }]
     starts: [containerd, docker.socket, docker]
     packages: "{{ system.docker }}"
     files:
@@ -88,12 +104,23 @@ test:
   write:
     on: master-1
     command: |
-      curl -fsS -d '{"type": "local", "cmd": ["echo", "stored"]}' localhost:8080/task | grep -o 'task_[^"]*' > /root/task
-  verify: { on: master-1, command: 'curl -fs "localhost:808[0-1]/task/$(cat /root/task)/result" | grep stored' }
+      # The earlier version of an upgrade has no token.
+      echo "X-Test: yes" | cat - /etc/cqueue/headers 2>/dev/null | curl -fsS -H @- localhost:8080/task \
+        -d '{"type": "local", "cmd": ["echo", "stored"]}' | grep -o 'task_[^"]*' > /root/task
+  verify:
+    - { on: master-1, command: 'curl -fs -H @/etc/cqueue/headers "localhost:808[0-1]/task/$(cat /root/task)/result" | grep stored' }
+    - { on: master-1, command: 'curl -si "localhost:808[0-1]/metrics" | grep "^HTTP/1.1 401"' }
+    # A task is not root, and cannot become root through Docker.
+    - on: master-1
+      command: |
+        ask() { curl -fs -H @/etc/cqueue/headers "$@" || true; }
+        task=$(ask -d '{"type": "local", "cmd": ["id", "-Gn"]}' "localhost:808[0-1]/task" | grep -o 'task_[^"]*')
+        until ask "localhost:808[0-1]/task/$task" | grep -E 'SUCCESS|FAILURE'; do sleep 0.5; done
+        ask "localhost:808[0-1]/task/$task/result" | grep -x cqueue
   loses_data: [master]
   edits:
     - vars: { port: 8081, retries: 2 }
-      verify: { on: master-1, command: curl -fsS localhost:8081/metrics }
+      verify: { on: master-1, command: curl -fsS -H @/etc/cqueue/headers localhost:8081/metrics }
     - { vars: { port: 6379 }, refused: another program listens }
   removed: { on: master-1, command: grep -rq task_ /var/lib/redis }
   ignore: [apparmor.service, logrotate.timer, /etc/rabbitmq/definitions.json, /etc/rabbitmq/rabbitmq.conf, /etc/redis/redis.conf]

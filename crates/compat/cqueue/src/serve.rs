@@ -22,7 +22,7 @@ pub struct CompatArgs {
     /// others need the token that is created at the first start and stored in `serve.token` in the state folder
     #[arg(
         long = "cqueue",
-        // The recipe `cqueue` writes this name and `--compat-anyone` into a unit.
+        // Units that the recipe `cqueue` has written may have this name and `--compat-anyone`.
         alias = "compat",
         num_args = 0..=1,
         require_equals = true,

@@ -4,6 +4,7 @@
 cat > cluster.yaml <<'END'
 cluster: applications
 vars:
+  cqueue/needs_token: false
   spark/prefix: /lab
   proxy/routes:
     - { host: front-1, group: queue, port: 8080 }

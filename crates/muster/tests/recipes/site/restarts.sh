@@ -14,7 +14,7 @@ echo second-password > password
 muster plan > idle
 refused '' grep -E 'run again|its transfers' idle
 
-muster exec master-1 --no-stdin -- curl -fsS -d '{"type": "local", "cmd": ["sleep", "600"]}' localhost:8080/task
+muster exec master-1 --no-stdin -- curl -fsS -H @/etc/cqueue/headers -d '{"type": "local", "cmd": ["sleep", "600"]}' localhost:8080/task
 on master-1 'systemd-run bash -c "sleep 600 </dev/tcp/storage-1/80"'
 PATIENCE=30 eventually 'ends its transfers' muster plan
 PATIENCE=30 eventually 'running tasks are run again' muster plan
