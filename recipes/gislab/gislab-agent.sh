@@ -2,13 +2,13 @@
 # The node's Serf agent: started, restarted, looked at. With systemd it is a unit, without it a process of its own.
 set -eu
 PATH=/etc/gislab/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-program=/run/muster/bin/muster
+program=/etc/gislab/serf-command
 log=/var/log/gislab-agent.log
 pid_file=/run/gislab-agent.pid
 
 has_systemd() { test -d /run/systemd/system; }
 
-# The program that configures this node speaks Serf, too, when it is called so.
+# The script behind these names gives root the key of the agent, and starts Muster as Serf.
 link() {
     mkdir -p /var/lib/gislab
     for name in serf gislab-cluster; do

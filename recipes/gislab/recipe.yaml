@@ -26,6 +26,7 @@ files:
   /etc/gislab/keyring.json: { template: keyring.json.j2, mode: "0600" }
   /etc/gislab/serf-agent.service: { source: serf-agent.service }
   /etc/gislab/bin/gislab-agent: { source: gislab-agent.sh, mode: "0755" }
+  /etc/gislab/serf-command: { source: serf.sh, mode: "0755" }
 cloud_init:
   # Without systemd, nothing else starts the agent after a reboot.
   bootcmd: ["test ! -x /etc/gislab/bin/gislab-agent || /etc/gislab/bin/gislab-agent boot"]
@@ -58,7 +59,7 @@ roles:
         kind: disposable
         find: "! grep -qsE '^\\s*(frontend|backend|listen)' /etc/haproxy/haproxy.cfg || echo the proxies in /etc/haproxy/haproxy.cfg"
     without_login:
-      - { port: 90, what: "the map servers, if HAProxy is installed" }
+      - { port: [90, 91], what: "the map servers, if HAProxy is installed" }
       - { port: 1936, what: "the statistics of HAProxy, if it is installed" }
     files:
       /etc/gislab/haproxy.cfg.head: { template: haproxy.cfg.head.j2 }
@@ -94,7 +95,9 @@ roles:
       when_idle: { command: /etc/gislab/bin/gislab-work when-idle }
 
 test:
-  verify: { on: server-1, command: /etc/gislab/bin/serf members -status=alive | grep role=client }
+  verify:
+    - { on: server-1, command: /etc/gislab/bin/serf members -status=alive | grep role=client }
+    - { on: client-1, command: "setpriv --reuid=65534 /etc/gislab/bin/serf keys -list 2>&1 | grep 'requires authentication'" }
   edits:
     - vars: { port: 7947, handlers: [{ on: "query:word", run: echo answered }] }
       verify: { on: server-1, command: /etc/gislab/bin/serf query word | grep answered }

@@ -43,6 +43,14 @@ fn machines_follow_the_events_of_gis_lab() {
     let keys = on(&sandbox, "client-1", "serf keys -list").success().stdout;
     assert!(keys.contains("[3/3]"), "{keys}");
 
+    // Other accounts get neither the key nor a way to give orders.
+    for order in ["keys -list", "event shutdown"] {
+        let refused = on(&sandbox, "client-1", &format!("/run/muster/bin/muster compat serf {order}")).exits(1);
+        assert!(refused.stderr.contains("requires authentication"), "{refused}");
+    }
+    on(&sandbox, "client-1", "stat -c %a /etc/gislab/agent.json /etc/gislab/keyring.json | uniq | grep -x 600")
+        .success();
+
     // A user logs in: the tag reaches all members, and that machine ignores a reboot event for all.
     on(&sandbox, "client-2", "gislab-session start eva").success();
     until(
