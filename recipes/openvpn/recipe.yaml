@@ -35,6 +35,17 @@ certificates:
 
 packages: [openvpn, nftables, openssl]
 ports: ["{{ vars.port }}"]
+# Its clients have a certificate, and reach the other nodes with the address of this one.
+admit: [{ from: "{{ vars.network }}" }]
+ensure:
+  openvpn-forwarding:
+    test: grep -qx 1 /proc/sys/net/ipv4/ip_forward
+    command: echo 1 >/proc/sys/net/ipv4/ip_forward
+    # Containers or virtual machines on a bridge, or the host's own settings, may have come to rely on it.
+    undo: |
+      ! ls -d /sys/class/net/*/bridge >/dev/null 2>&1 || exit 0
+      ! grep -Eqs '^ *net[./]ipv4[./](ip_forward|conf[./]all[./]forwarding) *= *1' /etc/sysctl.conf /etc/sysctl.d/*.conf || exit 0
+      echo 0 >/proc/sys/net/ipv4/ip_forward
 files:
   /etc/openvpn/muster/server.conf: { template: server.conf.j2, mode: "0600" }
   /etc/openvpn/muster/client.settings: { template: client.settings.j2, mode: "0600" }
@@ -58,7 +69,7 @@ test:
   cluster:
     vars: { ca: recipe-test }
     groups:
-      gate: { recipe: openvpn, image: debian-12, count: 1..2 }
+      gate: { recipe: openvpn, image: debian-12, count: 1..2, cloud_init: { runcmd: [echo 0 >/proc/sys/net/ipv4/ip_forward] } }
   verify: { on: "@gate", command: "ss -Hltn sport = :443 | grep . && ip link show ovpn-muster && nft list table ip muster_openvpn" }
   edits:
     - vars: { routes: [192.0.2.0/24], network: 10.214.0.0/24 }
@@ -66,5 +77,5 @@ test:
         on: "@gate"
         command: systemctl start nftables; systemctl stop nftables; nft list ruleset | grep 192.0.2.0/24 && ip address | grep 10.214.0.1
       undone: { on: "@gate", command: "! nft list ruleset | grep 192.0.2.0/24" }
-  removed: { on: "@gate", command: "! nft list table ip muster_openvpn" }
+  removed: { on: "@gate", command: "! nft list table ip muster_openvpn && grep -x 0 /proc/sys/net/ipv4/ip_forward" }
   ignore: [openvpn.service, pcscd.socket] # of the packages
