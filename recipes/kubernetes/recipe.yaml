@@ -38,7 +38,7 @@ data:
 packages: [containerd, containernetworking-plugins, iptables, conntrack, kmod, busybox, catatonit]
 internal_ports: [8472, 10250]
 without_login:
-  - { port: 8472, what: "the network of the pods, by VXLAN" }
+  - { port: 8472, what: "the network of the pods, by VXLAN", forgeable: true }
   - { port: 10256, what: the health of kube-proxy }
 disks: [/var/lib/containerd, /var/lib/kubelet]
 files:
@@ -112,6 +112,11 @@ roles:
       /etc/systemd/system/kubernetes-restored.service: { source: restored.service }
       /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755" }
       /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755" }
+      /usr/local/sbin/kubernetes-renew: { source: renew.sh, mode: "0755" }
+      /etc/systemd/system/kubernetes-renew.service: { source: renew.service }
+      /etc/systemd/system/kubernetes-renew.timer: { source: renew.timer }
+    units:
+      kubernetes-renew.timer:
     features:
       own_programs:
         when: folder
