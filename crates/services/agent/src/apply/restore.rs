@@ -44,7 +44,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
     if has_filter {
-        // The `undo` of its step has not run if the agent has loaded it. A machine that cannot filter has nothing to remove.
+        // The `undo` of its step has not run if the agent has loaded the filter. A machine that cannot filter has nothing to remove.
         crate::port_filter::unload().ok();
     }
     crate::certificates::remove_all(state_dir, Path::new("/")).await?;

@@ -41,9 +41,12 @@ pub fn load() -> io::Result<()> {
     wanted_table()?.load()
 }
 
-/// Succeeds also if there is no filter.
+/// Removes the settings first, since the agent would load them again. Succeeds also if there is no filter.
 pub fn unload() -> io::Result<()> {
-    table::delete()
+    match fs_err::remove_file(FILE) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => table::delete(),
+    }
 }
 
 pub(crate) fn has_settings() -> bool {
@@ -73,8 +76,8 @@ impl Watch {
             if !is_watched && (!is_wanted || applier.is_busy()) {
                 continue;
             }
-            let result = tokio::task::spawn_blocking(move || if is_wanted { repair() } else { unload() }).await?;
-            *self.failure.lock() = result.err().filter(|_| is_wanted).map(|error| error.to_string());
+            let result = tokio::task::spawn_blocking(repair).await?;
+            *self.failure.lock() = result.err().filter(|_| has_settings()).map(|error| error.to_string());
             is_watched = is_wanted;
         }
     }
@@ -96,8 +99,14 @@ impl StatusPart for Arc<Watch> {
 }
 
 fn repair() -> io::Result<()> {
-    let table = wanted_table()?;
-    if table.is_loaded()? { Ok(()) } else { table.load() }
+    if has_settings() {
+        let table = wanted_table()?;
+        if !table.is_loaded()? {
+            table.load()?;
+        }
+    }
+    // The settings may also have gone while they were loaded.
+    if has_settings() { Ok(()) } else { table::delete() }
 }
 
 fn wanted_table() -> io::Result<Table> {
