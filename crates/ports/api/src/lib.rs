@@ -15,7 +15,6 @@ mod kept;
 pub mod lineage;
 pub mod machine;
 mod membership;
-pub mod port_filter;
 mod revocation;
 pub mod rotation;
 mod route;
@@ -32,6 +31,7 @@ pub use agent::{
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
 pub use condition::{Condition, HealthState};
+pub use configuration::port_filter;
 pub use configuration::preview::{
     ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,
     PREVIEW, Preview, PreviewRequest, StepRefusal,

@@ -10,6 +10,7 @@ pub(crate) mod load;
 pub(crate) mod machine;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;
+pub mod port_filter;
 pub(crate) mod reboot;
 pub(crate) mod sshd_settings;
 pub(crate) mod warnings;
