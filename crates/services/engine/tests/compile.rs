@@ -12,6 +12,7 @@ mod compile {
     mod layers;
     mod node_settings;
     mod objections;
+    mod ports;
     mod private_files;
     mod recipes;
     mod recovery;

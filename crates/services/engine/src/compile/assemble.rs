@@ -19,10 +19,12 @@ use super::group::{Group, GroupBuilder};
 use super::hosts::{listed_machines, name_new_hosts, sandbox_copy};
 use super::kept_defaults::{self, KeptDefaults, KeptValues};
 use super::load::{Loader, files_of, with_inventories};
+use super::migrations::internal_ports::OpenGroups;
 use super::render::backups::StretchedPasswords;
 use super::{Compiled, FormerDefaults, Options, Rejected, Retained, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
+use crate::members::admissions::Admissions;
 use crate::members::networks::Networks;
 use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
@@ -37,6 +39,7 @@ pub const SECTIONS: &[KnownSection] = &[
     KnownSection::of::<FailoverSettings>(),
     KnownSection::of::<Volumes>(),
     KnownSection::of::<Networks>(),
+    KnownSection::of::<Admissions>(),
     KnownSection::of::<VpnSection>(),
     KnownSection::of::<Schedules>(),
     KnownSection::of::<Notify>(),
@@ -92,6 +95,7 @@ fn assemble(
     diagnostics.extend(sandbox_copy::check_name(&spec, options));
     name_new_hosts(&mut spec, &inventories.hosts);
     override_spec(&mut spec, options.name, retained);
+    let open_groups = OpenGroups::take_from(&mut spec);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     diagnostics.extend(Notify::check(&spec));
     diagnostics.extend(BackupSection::check(&spec));
@@ -130,6 +134,7 @@ fn assemble(
         groups.insert(group.name.clone(), ready);
     }
     ports::add(&spec, &servers, &mut groups);
+    open_groups.list_all_ports(&mut groups);
     need_boot_servers(&mut spec, servers);
     diagnostics.extend(role_needs(&mut spec, &groups));
     diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));

@@ -131,8 +131,8 @@ fn every_key_has_an_example_that_is_right() {
         }
         assert_eq!(compile_beside(&files, &cluster).warnings, [], "{text}");
     }
-    let known = "access archives certificates closes cloud_init cluster_health data disks features files health hooks keep \
+    let known = "access admit archives certificates closes cloud_init cluster_health data disks features files health hooks keep \
                  let on_remove one_at_a_time packages pip ports reload repositories roles secrets shared_folders \
-                 starts systems test units vars without_login";
+                 starts systems test units vars without_login without_tls";
     assert_eq!(keys.keys().map(String::as_str).collect::<Vec<_>>().join(" "), known);
 }

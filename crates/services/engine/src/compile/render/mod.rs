@@ -156,6 +156,7 @@ impl Compiled {
                 config = merge::merge(config, part, &mut out);
             }
         }
+        let closed_ports = self.add_port_filter((&node, view), group, &mut config, &mut out);
         origins.joined_users = users::join(&mut config, &user_lists);
         origins.commands = origins::commands(&config, &self.sources);
         origins.edits_in_place = group.host(index).is_some();
@@ -171,6 +172,7 @@ impl Compiled {
             checks.append(&mut own);
             outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
         }
+        open_ports::move_checks_inside(&closed_ports, outside.as_mut(), &mut checks);
         checks.extend(volumes::checks(&group.for_owner.volumes, name));
         if out.iter().any(Diagnostic::is_error) {
             return Err(out);
