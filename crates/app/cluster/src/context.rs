@@ -15,7 +15,7 @@ use muster_store::{Documents, Store};
 use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Timestamp};
 
-use crate::choice::Choosing;
+use crate::file::choice::Choosing;
 use crate::migrations::{preview, steps, tables};
 use crate::registry::Registry;
 use crate::state::backend;

@@ -3,7 +3,6 @@
 pub mod adoption;
 pub mod agents;
 pub mod audit;
-pub mod choice;
 pub mod context;
 pub mod controller_dir;
 pub mod documents;

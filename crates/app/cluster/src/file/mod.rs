@@ -2,6 +2,7 @@
 
 pub(crate) mod bundle;
 mod checkout;
+pub mod choice;
 mod missing_providers;
 pub mod objections;
 pub mod origin;

@@ -4,7 +4,11 @@ use muster_doc::{Key, Node, Spanned, Tree};
 use muster_recipe::{FileContent, RecipeFile, Role, Step, StepForm, StepKind};
 
 use crate::compile::load::Verbatim;
-use crate::compile::render::private_files::{PROGRAM, VERBATIM};
+
+/// Notes in an entry of `write_files` that its mode only comes from its being a program.
+pub(in crate::compile) const PROGRAM: &str = "is_program";
+/// Notes in an entry of `write_files` that a content which looks like a mistake is meant.
+pub(in crate::compile) const VERBATIM: &str = "verbatim";
 
 /// A part of the cloud-config, which a variable may switch off.
 pub(in crate::compile) struct Piece {

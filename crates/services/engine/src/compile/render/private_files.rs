@@ -10,12 +10,8 @@ use super::derived::is_derived;
 use super::parts::Probe;
 use super::reloads::child;
 use super::rules::items;
+use crate::compile::from_recipe::pieces::{PROGRAM, VERBATIM};
 use crate::compile::handlers;
-
-/// Notes in an entry of `write_files` that its mode only comes from its being a program.
-pub(in crate::compile) const PROGRAM: &str = "is_program";
-/// Notes in an entry of `write_files` that a content which looks like a mistake is meant.
-pub(in crate::compile) const VERBATIM: &str = "verbatim";
 
 pub(super) fn mark(part: &mut Tree, probe: Probe<'_>) {
     let Some(probe) = probe else { return };

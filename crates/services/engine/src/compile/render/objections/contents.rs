@@ -8,11 +8,11 @@ use base64::engine::general_purpose::STANDARD;
 use muster_doc::{Diagnostic, Tree, codes};
 
 use super::{text, value};
+use crate::compile::from_recipe::pieces::VERBATIM;
 use crate::compile::layers::Folders;
 use crate::compile::load::reachable;
-use crate::compile::render::private_files::{VERBATIM, is_set};
+use crate::compile::render::private_files::is_set;
 
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const ANSIBLE_VAULT: &[u8] = b"$ANSIBLE_VAULT;";
 const GIT_LFS_POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
 const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ksh", "zsh"];
@@ -54,7 +54,7 @@ fn mistake(content: &[u8], file: &Tree) -> Option<(&'static str, &'static str)> 
         Some(("is a file of Ansible's vault, and the nodes would get it encrypted", remedy))
     } else if content.starts_with(GIT_LFS_POINTER) {
         Some(("is only a pointer of Git LFS", "fetch the file with `git lfs pull`"))
-    } else if content.strip_prefix(BYTE_ORDER_MARK).is_some_and(|rest| rest.starts_with(b"#!")) {
+    } else if !content.starts_with(b"#!") && muster_types::text::without_mark(content).starts_with(b"#!") {
         Some(("is a script with a byte order mark, and could not run", "save it as UTF-8 without that mark"))
     } else if fails_with_crlf(content, file) {
         Some(("has the line ends of Windows (CRLF), and could not run", "save it with LF, for example by `dos2unix`"))
