@@ -10,7 +10,13 @@ use crate::{new_sandbox, release};
 #[test]
 fn the_released_package_passes_its_own_tests() {
     require_nodes();
-    run_pytest(&with_package(), "python/tests");
+    let sandbox = with_package();
+
+    // The step that the changelog asks of such a program.
+    let file = "python/tests/test_package.py";
+    let tests = fs_err::read_to_string(sandbox.work().join(file)).unwrap();
+    sandbox.write(file, &tests.replace(r#""add", "laptop")"#, r#""add", "laptop", "--role", "operate")"#));
+    run_pytest(&sandbox, "python/tests");
 }
 
 /// A sandbox in which `venv/bin/python` imports the released package. It needs no wheel, which would take long to pack.

@@ -48,10 +48,11 @@ const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 9] = [
 ];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 45] = [
+const PLACES: [KeyContext; 46] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
+    place("`admit[]`", "cluster: demo\ngroups: { monitor: {} }\nadmit: [{ @ }]", &["port: 9090", "from: everybody"]),
     place("`gossip`", "cluster: demo\ngroups: { web: {} }\ngossip: { @ }", &[]),
     place("`services.*`", concat!(services!(), "  app: { @ }"), &["command: make"]),
     place("`services.*.limits`", concat!(services!(), "  app: { command: make, limits: { @ } }"), &[]),

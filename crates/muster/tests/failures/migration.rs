@@ -73,6 +73,10 @@ fn assert_complete(sandbox: &Sandbox) {
     says(sandbox, "audit old", "cp /etc/key");
     fs_err::rename(sandbox.work().join("cluster.yaml"), sandbox.work().join("moved.yaml")).unwrap();
     sandbox.muster(&["start", "old"]).success();
+    let refused = sandbox.muster(&["up", "moved.yaml"]).exits(1);
+    assert!(refused.stderr.contains("/etc/key has a secret"), "{refused}");
+    let recipe = fs_err::read_to_string(sandbox.work().join("recipes/keyed/recipe.yaml")).unwrap();
+    sandbox.write("recipes/keyed/recipe.yaml", &recipe.replace("key.j2", "key.j2, mode: '0600'"));
     sandbox.muster(&["up", "moved.yaml"]).success();
     sandbox.muster(&["exec", "web-1", "--", "cmp", "/etc/key", "/srv/key"]).success();
     says(sandbox, "service status", "clock");

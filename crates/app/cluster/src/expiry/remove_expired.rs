@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::{Engine, EngineError, Exit, ExpiryReason};
@@ -279,7 +280,7 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Attempt, Failu
         result.map(Attempt::Again)
     };
     match ended {
-        Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => Ok(Attempt::Again(AGAIN_AFTER)),
+        Err(failure) if failure.cause() == ErrorCode::Locked => Ok(Attempt::Again(AGAIN_AFTER)),
         ended => ended,
     }
 }

@@ -163,8 +163,12 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     let status = finished.status();
     let status = interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status);
     let mut end = RunEnd { applied_version: finished.version, ..RunEnd::new(finished.outcome, status) };
+    let has_other_failure = end.failure.is_some();
     end.failure = end.failure.or_else(|| failed_commands(&end.outcome.warnings));
     context.reporter.report(Report::RunEnded { end: &end, operation: None });
+    if let Some(failure) = end.failure.as_ref().filter(|_| !has_other_failure) {
+        context.reporter.problem(&failure.message(), failure.hint());
+    }
     if let Err(failure) = report_expiry(opened, context).await {
         context.reporter.report(Report::Failed(&failure));
         end.failure = Some(failure);

@@ -110,8 +110,8 @@ mod tests {
             releases.dedup();
             releases.join(" ")
         };
-        assert_eq!(listed(Some("0.3.0"), Some("slurm")), "0.4 0.5");
-        assert_eq!(listed(Some("0.4.0"), Some("slurm")), "0.5");
+        assert_eq!(listed(Some("0.3.0"), Some("slurm")), "0.4 0.5 0.6");
+        assert_eq!(listed(Some("0.4.0"), Some("slurm")), "0.5 0.6");
         assert_eq!(listed(Some("0.4.0"), Some("proxy")), "");
         assert_eq!(listed(Some("0.5.0"), None), "0.6");
         assert_eq!(listed(Some("0.6.0"), None), "");

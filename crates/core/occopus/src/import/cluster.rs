@@ -158,6 +158,7 @@ fn describe(
         entries.push(needs);
     }
     entries.extend(count(node.scaling).map(|count| (key("count", NOWHERE), count)));
+    entries.push((key("disposable", NOWHERE), Tree::plain("true", NOWHERE)));
     if node.variables.as_map().is_some_and(|vars| !vars.is_empty()) {
         entries.push((key("vars", NOWHERE), folded.apply(&node.variables)));
     }

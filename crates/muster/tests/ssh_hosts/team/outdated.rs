@@ -145,8 +145,9 @@ fn the_former_value_of_a_secret_undoes_the_version_of_a_colleague() {
     // A third value is an ordinary edit, and so is taking back one's own.
     up("bob", "the third value", "up").success();
     up("bob", "the second value", "up").success();
-    up("bob", "the first value", "up").exits(64);
-    up("bob", "the first value", "up --yes").success();
+    up("bob", "the first value", "up --yes").exits(64);
+    let plan = up("bob", "the first value", "plan --json").success().json();
+    up("bob", "the first value", &format!("up --yes --expect-plan {}", plan["hash"].as_str().unwrap())).success();
     assert_eq!(lab.hosts.run("a1", "cat /etc/db"), "the first value");
     lab.muster("down --yes").success();
 }
