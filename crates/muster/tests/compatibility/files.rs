@@ -69,7 +69,7 @@ fn built_in_recipes_keep_their_roles_and_variables() {
             let today = function(&built_in, role).unwrap().vars();
             let place = format!("{name}/{}", role.unwrap_or_default());
             // The compiler reads this one itself, which `compile::ports` tests.
-            for variable in before.keys().filter(|variable| *variable != "close_internal_ports") {
+            for variable in before.keys().filter(|variable| **variable != "close_internal_ports") {
                 assert!(today.contains_key(variable), "{place} has lost the variable `{variable}`");
             }
             for (variable, _) in today.iter().filter(|(_, declared)| declared.default.is_none()) {

@@ -52,7 +52,11 @@ const PLACES: [KeyContext; 46] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
-    place("`admit[]`", "cluster: demo\ngroups: { monitor: {} }\nadmit: [{ @ }]", &["port: 9090", "from: everybody"]),
+    place(
+        "`admit[]`",
+        "cluster: demo\ngroups: { monitor: { ports: [9090] } }\nadmit: [{ @ }]",
+        &["port: 9090", "from: everybody"],
+    ),
     place("`gossip`", "cluster: demo\ngroups: { web: {} }\ngossip: { @ }", &[]),
     place("`services.*`", concat!(services!(), "  app: { @ }"), &["command: make"]),
     place("`services.*.limits`", concat!(services!(), "  app: { command: make, limits: { @ } }"), &[]),
@@ -145,6 +149,7 @@ fn complete(place: &KeyContext, example: &str, separator: &str) -> String {
     let required = instead.map_or(place.required, |(_, _, required)| required);
     let others = required.iter().filter(|other| key(other) != key(example)).copied();
     let text = place.text.replace('@', &others.chain([example.as_str()]).collect::<Vec<_>>().join(separator));
+    let text = text.replace("{ web: {} }\nadmit:", "{ web: { ports: [9090] } }\nadmit:");
     text.replace("\\|", "|").replace(": URL", ": https://example.org/tool").replace("SUM", &"ab".repeat(32))
 }
 
