@@ -159,7 +159,7 @@ fn whatever_is_printed_is_as_published() {
     sandbox.muster(&["down", "--yes", "--json"]).success().json();
     sandbox.muster(&["state", "backups", ".", "--json"]).success().json();
     sandbox.muster(&["state", "verify", "kept.muster-backup", "--json"]).success().json();
-    sandbox.muster(&["state", "restore", "kept.muster-backup", "--json"]).success().json();
+    sandbox.muster(&["state", "restore", "kept.muster-backup", "--yes", "--json"]).success().json();
     worker.kill();
     serving.end().success().json_lines();
 

@@ -350,7 +350,7 @@ fn back_up_and_restore(from: &Sandbox, to: &Sandbox) {
     let last = backups().into_iter().max().unwrap();
     let content = String::from_utf8_lossy(&fs_err::read(&last).unwrap()).into_owned();
     assert!(!content.contains(SECRET) && !content.contains("PRIVATE KEY"));
-    let restore = format!("state restore {}", utf8(&last));
+    let restore = format!("state restore --yes {}", utf8(&last));
     assert_fails(&run(to, &restore), "is encrypted");
     assert_fails(&run(to, &format!("{restore} --key-file {}", utf8(&from.work().join("wrong.key")))), "another key");
     run(to, &format!("{restore} --key-file {}", utf8(&key))).success();
@@ -391,7 +391,7 @@ fn scheduled_backups_are_written_to_s3_and_old_ones_are_removed() {
     serving.end().success();
     let (other, last) = (with_keys(new_sandbox()), backups().pop().unwrap());
     run(&other, &format!("copy {url}/{last} saved")).success();
-    run(&other, &format!("state restore saved --key-file {}", utf8(&sandbox.work().join("key")))).success();
+    run(&other, &format!("state restore saved --yes --key-file {}", utf8(&sandbox.work().join("key")))).success();
     assert!(run(&other, "operator ls").success().stdout.contains("ada"));
 }
 

@@ -92,7 +92,7 @@ fn a_released_state_is_converted_and_its_backup_has_the_queue() {
     says(&sandbox, "state backup new", "tasks and schedules");
     stop(controller);
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "state restore new", "Tasks and schedules restored");
+    says(&sandbox, "state restore new --yes", "Tasks and schedules restored");
     let controller = serve(&sandbox);
     says(&sandbox, "task ls", "waiting");
     says(&sandbox, "task schedule ls", "30 2 * * *");
@@ -124,7 +124,7 @@ fn a_preview_converts_nothing_and_the_conversion_names_its_copy_of_both_database
 fn a_backup_of_9ac127e_is_restored() {
     let sandbox = new_sandbox();
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "state restore old.muster-backup", "old: 1 nodes restored");
+    says(&sandbox, "state restore old.muster-backup --yes", "old: 1 nodes restored");
     assert_complete(&sandbox);
 }
 
@@ -145,7 +145,7 @@ fn a_backup_of_b4b516b_is_restored() {
             .unwrap();
     }
     keep_only_the_disks(&sandbox);
-    says(&sandbox, "state restore saved", "old: 4 nodes restored");
+    says(&sandbox, "state restore saved --yes", "old: 4 nodes restored");
     says(&sandbox, "operator ls", "admin");
     assert_only_starts(&sandbox, "old.yaml", 4);
 }

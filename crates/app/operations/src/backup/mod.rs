@@ -128,10 +128,9 @@ pub async fn restore(
     let unverified_operators: Vec<String> = restored.map(|operator| operator.name).collect();
     if !unverified_operators.is_empty() {
         let names = unverified_operators.join(", ");
-        context.reporter.warning(&format!(
-            "these operators have access again, even if they were removed since the backup: {names}"
-        ));
-        context.reporter.hint("check them before `muster serve`; `muster operator rm NAME` removes one");
+        context
+            .reporter
+            .notice(&format!("These operators have access again: {names}. `muster operator rm NAME` removes one."));
     }
     Ok(RestoreResult { version: VERSION, clusters, queue, authorities, unverified_operators })
 }

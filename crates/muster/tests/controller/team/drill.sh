@@ -28,7 +28,9 @@ eventually '^warning' curl -sk "https://$address/health"
 
 halt
 rm -r other
-elsewhere muster state restore saved --key-file key
+refused 'access again.*boss' elsewhere muster state restore saved --key-file key
+refused '' grep demo <(elsewhere muster ls)
+elsewhere muster state restore saved --key-file key --yes
 muster state adopt demo --yes
 muster stop --yes
 rm -r other

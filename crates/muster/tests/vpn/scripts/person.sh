@@ -61,7 +61,7 @@ at hub1 "pkill -xf 'sleep 903'"
 ip link set hub2-eth0 up
 eventually '1 received' ping_from hub2 "$HUB"
 new_computer
-expect 'since the backup: alice-lee, bob$' muster state restore monday
+expect 'have access again: alice-lee, bob[.]' muster state restore monday --yes
 sed -i 's/name: alice,/name: alice, shell: \/bin\/sh,/' cluster.yaml
 muster up --yes
 muster plan --detailed-exitcode

@@ -19,7 +19,8 @@ log_in late root hub1
 muster ca revoke lab early late
 
 new_computer
-expect 'removed since the backup: staff' muster state restore monday
+refused 'removed since the backup: staff' muster state restore monday
+muster state restore monday --yes
 muster up --yes
 expect 'early .*revoked' muster ca show lab
 refused revoked verify issued
@@ -31,7 +32,7 @@ log_in unknown root hub1
 refused 'rotate lab --replace' muster access end unknown --yes --json
 refused denied log_in unknown root hub1
 new_computer
-muster state restore monday
+muster state restore monday --yes
 muster up --yes
 refused denied log_in unknown root hub1
 refused 'access allow' sign unknown
@@ -43,7 +44,7 @@ muster ca rotate lab --overlap 0s
 muster ca rotate lab --replace --yes
 refused denied log_in kept root hub1
 new_computer
-expect 'rotate lab --replace' muster state restore monday
+expect 'rotate lab --replace' muster state restore monday --yes
 muster up --yes || :
 refused denied log_in kept root hub1
 muster ca rotate lab --replace --yes

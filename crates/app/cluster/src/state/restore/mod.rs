@@ -28,6 +28,8 @@ use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::migrations::{state_files, steps, tables};
 
+const OPERATORS: &str = "controller/operators.json";
+
 /// Duration of the lease while a cluster is restored.
 const LEASE_MS: u64 = 600_000;
 /// A document of each cluster until all are restored, with its owner tag. It allows the same command to continue after a crash.
@@ -115,8 +117,10 @@ async fn copy_in(
     context
         .reporter
         .detail(&format!("This restores, and takes over the running nodes:\n{}", contents.lines().join("\n")));
+    let mut takes_operators = true;
     if purpose == Purpose::Recovery {
         Box::pin(backup.confirm_takeover(&clusters, context)).await?;
+        takes_operators = confirm_operators(&contents.operators, context)?;
     }
 
     let queue = backup.restore_queue(wanted, purpose, context)?;
@@ -128,14 +132,12 @@ async fn copy_in(
     let is_below = |path: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| Path::new(path).starts_with(prefix));
     let is_shared =
         |path: &str| if is_whole { !is_below(path, &[CLUSTERS, AUTHORITIES]) } else { is_below(path, &WITH_CLUSTERS) };
-    let shared = backup.missing(is_shared, context)?;
+    let shared = backup.missing(|path| is_shared(path) && (takes_operators || path != OPERATORS), context)?;
     context.documents().commit(shared)?;
     backup.copy_mark(WHOLE_STATE, context)?;
-    for (name, what) in
-        [("controller/pki/ca.key", "the controller's keys"), ("controller/operators.json", "the operators")]
-    {
-        let here = context.documents().get(name)?.map(|found| found.content);
-        if is_whole && backup.entries.iter().any(|entry| entry.path == name && here.as_ref() != Some(&entry.content)) {
+    for (name, what) in [("controller/pki/ca.key", "the controller's keys"), (OPERATORS, "the operators")] {
+        let Some(here) = context.documents().get(name)? else { continue };
+        if is_whole && backup.entries.iter().any(|entry| entry.path == name && entry.content != here.content) {
             context.reporter.warning(&format!("{what} were not restored, because this state has its own"));
         }
     }
@@ -146,6 +148,15 @@ async fn copy_in(
     let unmark = |record: &ClusterRecord| Write::Remove { name: context.documents_of(&record.name).full_name(MARK) };
     context.documents().commit(clusters.iter().map(unmark).collect())?;
     Ok(Restored { clusters, queue, authorities })
+}
+
+/// No node knows which operators were removed after the backup. A state that has operators keeps its own.
+fn confirm_operators(operators: &[String], context: &Context) -> Result<bool, Failure> {
+    if operators.is_empty() || context.documents().get(OPERATORS)?.is_some() {
+        return Ok(true);
+    }
+    let names = muster_types::OneLine(&operators.join(", ")).to_string();
+    context.confirm(&format!("Give these operators access again, even if they were removed since the backup: {names}?"))
 }
 
 impl Backup {
