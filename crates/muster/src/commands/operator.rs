@@ -235,12 +235,16 @@ fn add_account(name: &str, role: Role, terms: Terms, account: &str, context: &Co
     let (account, place) = (user.name, ControllerDir::of(&context.paths));
     let others = place.operators().all().map_err(failed)?;
     let terms = OperatorTerms { expires_at: terms.expires_at(), person: terms.person };
-    place.operators().add_account(name, role, terms, &account).map_err(failed)?;
     if let Some(other) = others.iter().find(|other| other.account() == Some(&account)) {
-        context
-            .reporter
-            .warning(&format!("{name} and {} share the account {account}, so each can act as the other", other.name));
+        let question = format!(
+            "{name} and {} would share the account {account}, so each can act as the other. Add {name}?",
+            other.name
+        );
+        if !context.confirm(&question)? {
+            return Err(Failure::declined("no operator was added", "give each operator an account of their own"));
+        }
     }
+    place.operators().add_account(name, role, terms, &account).map_err(failed)?;
 
     if !context.printer.is_text() {
         let key = InvitationKey::Account(account);

@@ -61,7 +61,7 @@ cat below.crl root.crl >lists.pem
 echo 'of the key' >password
 openssl ec -in below.key -aes256 -passout file:password -out encrypted.key
 grep -q Proc-Type encrypted.key
-says warning muster ca import below --cert below.pem --key encrypted.key --password-file password
+muster ca import below --cert below.pem --key encrypted.key --password-file password --yes
 muster ca import below --cert chain.pem --crl lists.pem
 both_say valid below inside.pem
 both_say invalid below outside.pem

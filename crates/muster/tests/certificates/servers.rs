@@ -136,8 +136,8 @@ fn openvpn_carries_traffic_until_the_certificate_is_revoked() {
     lab.run(
         r#"new() { openssl req -x509 -nodes -newkey rsa:2048 -days 900 -keyout $1.key -out $1.pem -subj /CN=$1 "${@:2}"; }
         new other; new vpn -CA other.pem -CAkey other.key; cat other.pem >> vpn.pem
-        muster ca import other --cert other.pem --key other.key; muster ca crl other > other.crl
-        muster ca import vpn --cert vpn.pem --key vpn.key --crl other.crl
+        muster ca import other --cert other.pem --key other.key --yes; muster ca crl other > other.crl
+        muster ca import vpn --cert vpn.pem --key vpn.key --crl other.crl --yes
         muster up
         laptop() { muster exec laptop-1 -- sh -c "$1"; }
         await() { laptop "timeout 120 sh -c 'until journalctl -u client | grep -q \"$1\"; do sleep 0.2; done' || { journalctl -u client; false; }"; }

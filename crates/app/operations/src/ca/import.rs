@@ -71,10 +71,12 @@ pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<
         imported = existing.read(Timestamp::now());
     }
     let imported = imported.map_err(|error| in_file(request.folder.as_ref().unwrap_or(&certificate), error))?;
-    let ca = authorities(context).import(name, &imported)?;
-    if !imported.knows_revocations {
-        context.reporter.warning("there is no index.txt and no revocation list, so earlier revocations are not known");
+    let question =
+        "Without index.txt or a revocation list, certificates that this CA has revoked are valid again. Import it?";
+    if !imported.knows_revocations && !context.confirm(question)? {
+        return Err(Failure::declined("nothing was imported", "name its revocation list with `--crl`"));
     }
+    let ca = authorities(context).import(name, &imported)?;
     if ca.newest().is_intermediate() {
         context.reporter.notice("Servers that trust this chain also accept what the CAs above it have issued, unless they check the issuer.");
     }
