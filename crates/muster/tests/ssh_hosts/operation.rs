@@ -99,3 +99,15 @@ fn a_host_has_one_worker_after_a_restart_of_its_agent_and_none_after_down() {
     let sandbox = Sandbox::new(crate::program()).with_variable("SSH_CONFIG", hosts.config().display().to_string());
     guide::run_script(&sandbox, &guide::scripts(&["recipes/site/functions", "ssh_hosts/worker"]));
 }
+
+#[test]
+fn a_setting_that_sshd_does_not_read_fails_its_node() {
+    let lab = Lab::new(1);
+    lab.hosts.run("a1", "sed -i /^Include/d /etc/ssh/sshd_config");
+    lab.describe("hosts: [a1], cloud_init: { ssh_pwauth: false }");
+    assert_says(&lab.muster("up --yes").exits(1), &["sshd does not read /etc/ssh/sshd_config.d/"]);
+
+    lab.hosts.run("a1", "echo 'Include /etc/ssh/sshd_config.d/*.conf' >>/etc/ssh/sshd_config");
+    lab.muster("up --yes").success();
+    lab.muster("down --yes").success();
+}

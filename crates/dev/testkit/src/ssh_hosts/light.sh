@@ -81,6 +81,7 @@ UseDNS no
 Subsystem sftp internal-sftp
 # The default key exchange takes ten times the processor time.
 KexAlgorithms curve25519-sha256,curve25519-sha256@libssh.org
+Include /etc/ssh/sshd_config.d/*.conf
 SETTINGS
 
 ip link set lo up

@@ -113,6 +113,8 @@ pub(crate) enum StepError {
     OtherSource { path: String },
     #[error("apt would remove {packages}, which the plan could not know")]
     UnplannedRemoval { packages: String },
+    #[error("sshd does not read {path}, so its settings would have no effect")]
+    UnreadBySshd { path: String },
     #[error("there is no free user or group id")]
     NoNumber,
     #[error("another program holds the lock on the user database")]
@@ -223,6 +225,9 @@ impl StepError {
             Self::FolderOfUser { .. } => "put the environment into a folder of root, such as one in /opt",
             Self::TimedOut { .. } => {
                 "set a longer `timeout` if it needs more time; run programs that never end as a service or in the background"
+            }
+            Self::UnreadBySshd { .. } => {
+                "begin /etc/ssh/sshd_config with `Include /etc/ssh/sshd_config.d/*.conf`, or edit that file with `lines`"
             }
             Self::NoSystemd { .. } => "use an image such as debian-12",
             Self::NoUnit { .. } => "correct its name, or add its package or its unit file",

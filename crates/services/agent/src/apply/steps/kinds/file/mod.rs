@@ -40,7 +40,7 @@ impl Applies for FileStep {
         Ledger::on(machine).record_target(machine.inside(&self.path))?;
         let applied =
             if self.append { append::apply(self, context)? } else { Applied::changed(files::apply(machine, self)?) };
-        warn_of_unread_settings(machine, self);
+        require_read_by_sshd(machine, self)?;
         Ok(applied)
     }
 
@@ -73,14 +73,15 @@ fn check_path(machine: &Machine, file: &FileStep) -> Result<(), StepError> {
 }
 
 /// Older systems have no such folder in the settings of sshd, so `ssh_pwauth` would have no effect.
-fn warn_of_unread_settings(machine: &Machine, file: &FileStep) {
+fn require_read_by_sshd(machine: &Machine, file: &FileStep) -> Result<(), StepError> {
     let ignores =
         |settings: String| !settings.lines().any(|line| line.trim_start().to_lowercase().starts_with("include"));
     if file.path.starts_with("/etc/ssh/sshd_config.d/")
         && fs_err::read_to_string(machine.inside("/etc/ssh/sshd_config")).is_ok_and(ignores)
     {
-        machine.warn(format!("sshd does not read {}: add `Include sshd_config.d/*.conf` to its settings", file.path));
+        return Err(StepError::UnreadBySshd { path: file.path.clone() });
     }
+    Ok(())
 }
 
 /// Whether a file belongs to the kernel, is a mount point, or is on a memory file system, and is therefore lost at reboot.
