@@ -128,7 +128,7 @@ impl Context {
     }
 
     fn show_warnings(&self, compiled: &Compiled) {
-        self.reporter.diagnostics(&compiled.warnings, &compiled.sources);
+        self.reporter.diagnostics(&compiled.harmless_warnings(), &compiled.sources);
     }
 
     /// Reads the file that a cluster was created from again, with the same options as then.

@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use muster_doc::template::Value;
-use muster_doc::{Diagnostic, Tree, emit};
+use muster_doc::{Diagnostic, Severity, Tree, codes, emit};
 use muster_types::{GroupName, NodeName};
 
 use self::exposed_secrets::ExposedSecrets;
@@ -32,7 +32,17 @@ impl From<Diagnostic> for Objection {
     }
 }
 
+/// Whether a warning of the compiler announces a wrong result: a `no` that counts as true, or the word `None` in place of a value.
+fn is_objection(warning: &Diagnostic) -> bool {
+    [codes::READ_BOOL, codes::TEMPLATE_UNDEFINED].contains(&warning.code)
+}
+
 impl Compiled {
+    /// The warnings that are not among the objections.
+    pub fn harmless_warnings(&self) -> Vec<Diagnostic> {
+        self.warnings.iter().filter(|warning| !is_objection(warning)).cloned().collect()
+    }
+
     /// Why the file must not be applied, sorted by position. `applied` gives the current version, if the cluster has one.
     pub fn objections(&self, applied: impl FnOnce() -> Option<Self>) -> Vec<Diagnostic> {
         let mut all = self.all_objections();
@@ -48,6 +58,8 @@ impl Compiled {
         }
 
         let mut found: Vec<Diagnostic> = all.into_iter().map(|(_, objection)| objection.diagnostic).collect();
+        let wrong_values = self.warnings.iter().filter(|warning| is_objection(warning));
+        found.extend(wrong_values.map(|warning| Diagnostic { severity: Severity::Error, ..warning.clone() }));
         let mut seen = HashSet::new();
         found.retain(|found| seen.insert((found.span, found.message.clone())));
         found.sort_by_key(|found| found.span.map(|span| (span.source, span.start)));
