@@ -38,6 +38,7 @@ packages: [mariadb-server, galera-4, rsync, stunnel4]
 ports: [3306]
 internal_ports: [4444, 4567, 4568]
 without_login: [{ port: 4444, what: "the data of a node, while it receives its first copy" }]
+without_tls: [{ port: 3306, what: MariaDB }]
 
 files:
   /etc/mysql/mariadb.conf.d/70-galera.cnf: { template: galera.cnf.j2 }

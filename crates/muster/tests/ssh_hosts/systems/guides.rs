@@ -52,7 +52,8 @@ fn follow_guides(system: Imitation) {
         assert_says(&guide::shell(&lab.sandbox, "muster up").wait(), &["does not work on ubuntu-22.04"]);
         guide::run(&lab.sandbox, &page("baseline").replace("slurm/head, ", "").replace("slurm/compute, ", ""));
     } else {
-        guide::run(&lab.sandbox, &page("slurm-hosts"));
+        // These hosts cannot serve NFS, so the first `up` asks about SFTP.
+        guide::run(&lab.sandbox, &page("slurm-hosts").replacen("\nmuster up\n", "\nmuster up --yes\n", 1));
         guide::run(&lab.sandbox, &page("baseline"));
     }
     if system == Imitation::Rocky9 {

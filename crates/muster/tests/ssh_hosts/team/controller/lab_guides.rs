@@ -41,9 +41,11 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     copy_recipes(&site, &ann, "a4");
     let mail = MailServer::start("10.91.0.1:0");
     let watcher = HttpMock::start("10.91.0.1:0", |_| (200, Vec::new()));
+    // These hosts cannot serve NFS, so the first `up` of Slurm asks about SFTP.
     let page = |name: &str| {
         let text = fs_err::read_to_string(format!("{PAGES}/{name}.md")).unwrap();
         text.replace("AAAA…", ann.public_key().split(' ').nth(1).unwrap())
+            .replace("\nmuster up\n", if name == "slurm" { "\nmuster up --yes\n" } else { "\nmuster up\n" })
             .replace("smtp://mail.example.org", &mail.url())
             .replace("https://watch.example.org", &watcher.url())
             .replace("vault@n4/", &format!("vault@{}/", site.hosts.host("a4").address()))
@@ -52,7 +54,6 @@ fn a_lab_lives_from_its_first_host_to_a_dead_disk() {
     for name in ["hosts", "software", "slurm", "changes"] {
         guide::run(&ann.laptop, &page(name));
     }
-    // These hosts cannot serve NFS, so the homes are shared by SFTP.
     let plan = ann.runs("muster plan").success();
     assert!(plan.stdout.contains("port 111") && !plan.stdout.contains("NFS"), "{plan}");
 
