@@ -136,7 +136,12 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_stops_by_itself() 
     user.file("expires: 1h\ngroups: { web:, xen: }");
     user.muster("up").success();
     let first = user.instance("web-1");
+    // As the release before has left a machine with an expiry.
+    user.cloud.model().find(&first.id).unwrap().set("shutdown", "terminate");
+    let documents = rusqlite::Connection::open(user.sandbox.state().join("documents.db")).unwrap();
+    assert_eq!(documents.execute("DELETE FROM document WHERE name LIKE '%keeps-disks'", []), Ok(1));
     user.muster("extend 2h").success();
+    assert_eq!(user.instance("web-1").get("shutdown"), "stop");
     assert!(user.instance("web-1").tags[TAG] > first.tags[TAG]);
     user.muster("extend --forever").success();
     assert!(!user.instance("web-1").tags.contains_key(TAG));

@@ -22,6 +22,7 @@ scenarios! {
     "ends.scenarios.md":
     a_plan_gives_the_whole_lifetime,
     an_expiry_stops_a_cluster_with_protected_data,
+    an_idle_cluster_with_protected_data_stays_stopped,
 }
 
 /// Another container with the same state folder cannot see that the process has ended.

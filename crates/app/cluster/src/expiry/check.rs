@@ -103,7 +103,8 @@ pub(super) async fn store(
     if !exists(record, context).await {
         return Ok(false);
     }
-    let has_stopped = matches!(result, Ok(Attempt::Stopped));
+    // A stopped cluster does not count as idle any more. Starting it gives it another expiry.
+    let has_stopped = matches!(result, Ok(Attempt::Stopped)) || result.is_ok() && has_stopped(record, context);
     let new = Check { expiry: record.term, problem: result.err().map(Failure::message), has_stopped };
     let documents = context.documents_of(&record.name);
     let old = documents.update_json(DOCUMENT, |check: &mut Check| std::mem::replace(check, new.clone()))?;

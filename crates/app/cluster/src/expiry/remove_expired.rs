@@ -267,7 +267,8 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Attempt, Failu
     let command = format!("reaper: {reason}");
 
     let ended = if must_stay(record, &opened).await? {
-        Box::pin(stop::stop(record, &opened, &command, context)).await.map(|()| Attempt::Stopped)
+        let stopped = Box::pin(stop::stop(record, &opened, &command, context)).await;
+        stopped.map(|is_stopped| if is_stopped { Attempt::Stopped } else { Attempt::Again(idle_pause(record)) })
     } else {
         let mut ready = opened.engine(&command, EngineOptions::default())?;
         let removing = async {

@@ -33,15 +33,15 @@ async fn running_nodes(opened: &Opened) -> Result<BTreeSet<NodeName>, Failure> {
     Ok(deleted_nodes(opened).await?.into_iter().filter(is_running).map(|node| node.name).collect())
 }
 
-/// Takes the lease, and stops the nodes unless the cluster was extended or started before that.
+/// Takes the lease, and stops the nodes unless the cluster was extended or started before that. Returns whether they are stopped.
 pub(super) async fn stop(
     record: &ClusterRecord,
     opened: &Opened,
     command: &str,
     context: &Context,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     if running_nodes(opened).await?.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let mut compiled = saved_files::compile(record, context)?;
     let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
@@ -67,7 +67,7 @@ pub(super) async fn stop(
         // A lease that cannot be released expires.
         ready.engine.release().await.ok();
         if left?.is_empty() {
-            return Ok(());
+            return Ok(running_nodes(&cluster.opened).await?.is_empty());
         }
     }
 
