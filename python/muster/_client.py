@@ -214,7 +214,7 @@ def connect(
         remote = TlsConnection(addresses, fingerprint, token, pem)
     else:
         message = "`server` needs a `fingerprint`, a `token` or `certificate`, and no `context`"
-        raise Error("settings", message, "`muster operator add NAME` prints them")
+        raise Error("settings", message, "`muster operator add NAME --role ROLE` prints them")
     if remote is not None:
         remote.get("health")
         return Client(remote, remote, on_event)

@@ -29,7 +29,7 @@ export function SignIn({ problem, enter }: { problem?: Problem; enter(token: str
         <form onSubmit={submit}>
           <Field
             label="Token"
-            help="An admin creates one with: muster operator add NAME"
+            help="An admin creates one with: muster operator add NAME --role ROLE"
             type="password"
             autocomplete="current-password"
             required

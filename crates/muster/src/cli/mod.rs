@@ -90,7 +90,7 @@ pub(crate) struct Cli {
 #[command(next_help_heading = "Global options")]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Global {
-    /// The cluster, if the command does not name one; default: that of `cluster.yaml` in the current folder, or the only one
+    /// The cluster, if the command does not name one; default: that of `cluster.yaml` or `cluster.yml` in the current folder, or the only one
     // Commands have a positional argument named `cluster`, which would conflict with this id.
     #[arg(
         id = "named_cluster",

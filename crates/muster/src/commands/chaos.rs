@@ -33,7 +33,7 @@ use crate::options::{FileOption, ReadingArgs};
                         muster chaos --seed 7 --dry-run      only show the planned faults\n\n\
                         Exits with 0 if the copy recovered, else with 1.")]
 pub(crate) struct Args {
-    /// The cluster file; default: cluster.yaml in this folder
+    /// The cluster file; default: cluster.yaml or cluster.yml in this folder
     file: Option<PathBuf>,
     #[command(flatten)]
     file_option: FileOption,

@@ -207,7 +207,7 @@ fn ask_token() -> Result<Redacted<String>, Failure> {
     }
     let token = line.trim();
     if token.is_empty() {
-        let hint = "`muster operator add NAME` on the controller's machine creates one";
+        let hint = "`muster operator add NAME --role ROLE` on the controller's machine creates one";
         return Err(Failure::usage("no token was given", hint));
     }
     Ok(Redacted::new(token.to_owned()))

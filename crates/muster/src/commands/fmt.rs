@@ -24,7 +24,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
                         muster file fmt - < in.yaml > out.yaml"
 )]
 pub(crate) struct Args {
-    /// The files; default: cluster.yaml in this folder. `-` is standard input
+    /// The files; default: cluster.yaml or cluster.yml in this folder. `-` is standard input
     files: Vec<PathBuf>,
     /// Write nothing; exit with 1 if a file is not formatted
     #[arg(long)]

@@ -29,7 +29,7 @@ use crate::remote::saved_plan;
                         muster plan --diff                with the changes in the files of nodes\n  muster plan --json\n  muster plan -o monday.plan        then, if nothing has changed: muster up monday.plan"
 )]
 pub(crate) struct Args {
-    /// The cluster file; default: cluster.yaml in this folder, or the file that the cluster was created from
+    /// The cluster file; default: cluster.yaml or cluster.yml in this folder, or the file that the cluster was created from
     file: Option<PathBuf>,
     #[command(flatten)]
     file_option: FileOption,

@@ -30,7 +30,7 @@ use crate::options::{FileOption, ReadingArgs};
                         muster file render --address web-1=10.0.0.1 --address web-2=10.0.0.2"
 )]
 pub(crate) struct Args {
-    /// The cluster file; default: cluster.yaml in this folder
+    /// The cluster file; default: cluster.yaml or cluster.yml in this folder
     file: Option<PathBuf>,
     #[command(flatten)]
     file_option: FileOption,

@@ -124,7 +124,9 @@ fn announce(announced: &Announced<'_>, printer: &Printer) -> Result<(), Failure>
         }
     };
     printer.note(&format!("Serving commands of this user at {}", socket.display()));
-    printer.note(&format!("Serving remote operators at https://{address}; add one with `muster operator add NAME`"));
+    printer.note(&format!(
+        "Serving remote operators at https://{address}; add one with `muster operator add NAME --role ROLE`"
+    ));
     printer.note(&format!("The certificate is signed by {fingerprint}"));
     Ok(())
 }

@@ -27,7 +27,7 @@ use crate::options::{ApplyArgs, FileOption, ReadingArgs, RestoreArgs};
                   muster up --batch 10%                 roll out a change to a tenth of the nodes at a time"
 )]
 pub(crate) struct Args {
-    /// The cluster file, - for standard input, or FILE.plan from `muster plan -o`; default: cluster.yaml in this folder, or the
+    /// The cluster file, - for standard input, or FILE.plan from `muster plan -o`; default: cluster.yaml or cluster.yml in this folder, or the
     /// file that the cluster was created from
     file: Option<PathBuf>,
     #[command(flatten)]

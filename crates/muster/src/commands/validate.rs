@@ -18,7 +18,7 @@ use crate::options::{FileOption, ReadingArgs};
     after_help = "Examples:\n  muster validate cluster.yaml\n  muster validate --json cluster.yaml   print diagnostics as JSON"
 )]
 pub(crate) struct Args {
-    /// The cluster file; default: cluster.yaml in this folder. `-` is standard input
+    /// The cluster file; default: cluster.yaml or cluster.yml in this folder. `-` is standard input
     file: Option<PathBuf>,
     #[command(flatten)]
     file_option: FileOption,

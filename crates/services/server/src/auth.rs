@@ -125,7 +125,8 @@ fn forbidden(needed: Permission, mut refused: Response, path: &str) -> Response 
 }
 
 fn unauthorized(message: &str) -> Problem {
-    let hint = "send a token: `Authorization: Bearer TOKEN`; an admin creates one with `muster operator add NAME`";
+    let hint =
+        "send a token: `Authorization: Bearer TOKEN`; an admin creates one with `muster operator add NAME --role ROLE`";
     Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message, hint)
 }
 

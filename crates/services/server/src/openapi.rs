@@ -94,8 +94,8 @@ impl Description {
             "paths": self.paths,
             "components": {
                 "securitySchemes": {
-                    "token": { "type": "http", "scheme": "bearer", "description": "From `muster operator add NAME`" },
-                    "certificate": { "type": "mutualTLS", "description": "From `muster operator add NAME --certificate`" },
+                    "token": { "type": "http", "scheme": "bearer", "description": "From `muster operator add NAME --role ROLE`" },
+                    "certificate": { "type": "mutualTLS", "description": "From `muster operator add NAME --role ROLE --certificate`" },
                 },
                 "schemas": schemas,
             },
