@@ -27,6 +27,11 @@ const OPERATIONS: { word: Api["NodeAction"]; label: string; phases?: string[]; e
 const CONFIRMATION = "You see the plan and are asked to confirm first.";
 const NODES_HELP = "For example web-1, web-[1-3], @group, or * for all.";
 
+/** The set of just this node. On existing hosts, its bare name may also be that of another host. */
+export function setOf(node: Node) {
+  return node.host && node.host !== node.name ? `name=${node.name}` : node.name;
+}
+
 export function NodeActions({ cluster, node }: { cluster: string; node: Node }) {
   // A machine that has crashed may only need to be started.
   const states = node.phase === "failed" && !node.agent ? ["failed", "stopped"] : [node.phase];
@@ -38,7 +43,7 @@ export function NodeActions({ cluster, node }: { cluster: string; node: Node }) 
     <>
       {node.agent && (
         <Opens label="Run command">
-          <RunCommand cluster={cluster} nodes={node.name} />
+          <RunCommand cluster={cluster} nodes={setOf(node)} />
         </Opens>
       )}
       {offered.map(({ word, label, phases, effect }) => (
@@ -46,8 +51,8 @@ export function NodeActions({ cluster, node }: { cluster: string; node: Node }) 
           <OperationDialog
             title={`${label} ${node.name}`}
             verb={phases ? label : "Continue"}
-            words={["node", word, node.name, "-c", cluster]}
-            order={{ kind: "node", cluster, action: word, nodes: node.name }}
+            words={["node", word, setOf(node), "-c", cluster]}
+            order={{ kind: "node", cluster, action: word, nodes: setOf(node) }}
             after={(succeeded) => succeeded && word === "rm" && location.assign(`#/clusters/${cluster}`)}
           >
             <p>

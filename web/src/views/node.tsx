@@ -13,7 +13,7 @@ import { nodeLink } from "../route";
 import { Desktop } from "./desktop";
 import { Events } from "./events";
 import { Journal } from "./journal";
-import { NodeActions } from "./node-actions";
+import { NodeActions, setOf } from "./node-actions";
 import { loadText, nodeTone, stateOf } from "./nodes";
 
 interface Props {
@@ -64,7 +64,7 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
               )}
               {tab === "events" && <Events cluster={cluster} node={name} />}
               {tab === "console" && <Console cluster={cluster} node={node} />}
-              {tab === "journal" && <Journal cluster={cluster} nodes={name} />}
+              {tab === "journal" && <Journal cluster={cluster} nodes={setOf(node)} />}
               {tab === "desktop" && <Desktop cluster={cluster} node={name} />}
               {tab === "terminal" && <Shell cluster={cluster} node={node} />}
             </>
