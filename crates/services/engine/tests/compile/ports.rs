@@ -130,6 +130,8 @@ fn the_sources_of_baseline_count_as_admitted() {
         ("vars: { ports_from: [192.0.2.0/24] }", "", "9090 192.0.2.0/24 11211"),
         ("vars: { port_sources: [{ port: 11211, from: [192.0.2.0/24] }] }", "", "9090 11211 192.0.2.0/24"),
         ("", "ports: [11211]", "9090"),
+        ("admit: [{ port: 5432, from: 192.0.2.0/24 }]", "ports: [5432]", "5432 192.0.2.0/24 9090 11211"),
+        ("admit: [{ port: 11211, from: 192.0.2.0/24 }]", "ports: [11211]", "9090 11211 192.0.2.0/24"),
         ("vars: { close_internal_ports: true }", "", "9090 11211"),
         ("vars: { close_internal_ports: false }", "", ""),
         (

@@ -12,7 +12,7 @@ use muster_doc::template::Value;
 use crate::compile::Compiled;
 use crate::compile::context::{ClusterView, NodeValue, noting};
 use crate::compile::group::Group;
-use crate::members::admissions::{Admission, Admissions, everybody};
+use crate::members::admissions::{Admission, Admissions, everybody, is_everybody};
 
 pub(super) const SSH_PORT: u16 = 22;
 
@@ -72,10 +72,13 @@ impl Compiled {
         ports.extend(declared.entries.iter().filter_map(|entry| entry.port));
         ports.retain(|port| !declared.closed.contains(port) && !is_way_in(group, *port));
 
-        admissions.extend(section.of_group(&node.group).cloned());
         for port in ports {
-            let covering = admissions.iter().filter(|admission| admission.covers(port));
-            declared.sources.insert(port, covering.flat_map(|admission| &admission.sources).copied().collect());
+            let of_file: Vec<_> = section.of_group(&node.group).filter(|admission| admission.covers(port)).collect();
+            // The file limits a port that a recipe opens to everybody.
+            let counts = |admission: &&Admission| of_file.is_empty() || !is_everybody(&admission.sources);
+            let of_recipes = admissions.iter().filter(|admission| admission.covers(port)).filter(counts);
+            let sources = of_recipes.chain(of_file.iter().copied()).flat_map(|admission| &admission.sources);
+            declared.sources.insert(port, sources.copied().collect());
         }
         declared
     }
