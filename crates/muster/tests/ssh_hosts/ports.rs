@@ -39,6 +39,12 @@ names, targets = sys.argv[1::2], sys.argv[2::2]
 print(*[name for name, found in zip(names, ThreadPoolExecutor(9).map(answers, targets)) if found])
 "#;
 
+/// Unlike Debian's unit, it has the default dependencies.
+const FIREWALL_OF_RED_HAT: &str =
+    "printf '%s\\n' '[Unit]' Before=network-pre.target '[Service]' Type=oneshot RemainAfterExit=yes \
+    'ExecStart=nft flush ruleset' '[Install]' WantedBy=multi-user.target >/etc/systemd/system/nftables.service
+    systemctl enable --quiet nftables";
+
 const ALL: &str = "other tcp udp published ipv6";
 
 /// The ways to the servers of `a1` that are open to a host.
@@ -76,6 +82,7 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     lab.muster("up --yes").success();
     assert_eq!(open_to(&lab, "a2"), "other");
     assert_eq!(open_to(&lab, "a1"), "other tcp udp ipv6");
+    lab.hosts.run("a1", "! systemctl is-enabled nftables");
     lab.hosts.run("a1", "nft list table ip own; setpriv --reuid=65534 /run/muster/bin/muster --version");
 
     // A new node is admitted without a question, and other machines only with one.
@@ -94,10 +101,11 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     lab.hosts.run("a1", "nft list ruleset >/tmp/saved; nft flush ruleset; nft --check --file /tmp/saved");
     wait_for("the filter", PATIENCE, || (open_to(&lab, "a3") == "other ipv6").then_some(()));
     lab.hosts.run("a1", "systemctl disable --quiet muster-agent");
+    lab.hosts.run("a1", FIREWALL_OF_RED_HAT);
     lab.hosts.host("a1").reboot();
     wait_for("the servers", PATIENCE, || lab.try_on("a1", "ss -Hlnu 'sport = :7001' | grep -q .").then_some(()));
     assert_eq!(open_to(&lab, "a3"), "other");
-    lab.hosts.run("a1", "systemctl enable --quiet --now muster-agent; ! systemctl is-enabled nftables");
+    lab.hosts.run("a1", "systemctl is-active nftables && systemctl enable --quiet --now muster-agent");
 
     describe(&lab, "", "", "");
     lab.muster("up --yes").success();
