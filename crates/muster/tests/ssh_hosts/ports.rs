@@ -88,7 +88,7 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     // A new node is admitted without a question, and other machines only with one.
     describe(&lab, "", "recipe: app", "client: { hosts: [a2] }");
     lab.muster("up").success();
-    assert_eq!(open_to(&lab, "a2"), "other tcp udp published");
+    assert_eq!(open_to(&lab, "a2"), ALL);
     describe(&lab, "{ port: 7001, from: 'fd00::2/127' }", "recipe: app", "");
     assert_says(
         &lab.muster("plan").success(),

@@ -123,7 +123,9 @@ impl NodeValue {
         let interfaces = self.facts.as_ref().map_or(&[][..], |facts| &facts.interfaces);
         let named = self.networks.0.values().filter_map(|selectors| NetworkSelector::choose(selectors, interfaces));
         let others = named.map(|found| found.address).chain(self.values.addresses.site);
-        self.addresses.iter().copied().chain(others).collect()
+        let used: Vec<IpAddr> = self.addresses.iter().copied().chain(others).collect();
+        let primary = used.iter().flat_map(|address| primary_addresses(*address, interfaces));
+        used.iter().copied().chain(primary).collect()
     }
 
     /// The address that peers use.
@@ -166,6 +168,15 @@ impl NodeValue {
         }
         self.addresses.iter().map(|address| Value::from(address.to_string())).collect()
     }
+}
+
+/// The addresses that the kernel gives to connections from the interface of this one: the first of its subnet, and of each family.
+/// Later ones may belong to services, and move with them.
+fn primary_addresses(address: IpAddr, interfaces: &[InterfaceAddress]) -> Vec<IpAddr> {
+    let Some(own) = interfaces.iter().find(|found| found.address == address) else { return Vec::new() };
+    let beside = || interfaces.iter().filter(|found| found.interface == own.interface).map(|found| found.address);
+    let of_subnet = beside().find(|other| own.subnet().contains(other));
+    [of_subnet, beside().find(IpAddr::is_ipv4), beside().find(IpAddr::is_ipv6)].into_iter().flatten().collect()
 }
 
 impl Object for NodeValue {

@@ -87,6 +87,30 @@ fn the_filter_admits_all_nodes_and_comes_before_packages() {
 }
 
 #[test]
+fn the_filter_admits_the_address_from_which_a_node_connects() {
+    let file = on_hosts(MONITOR);
+    let mut joined = members(&file);
+    for (node, member) in &mut joined.0 {
+        let addresses = [("eth0", "10.0.0.50"), ("eth0", "10.0.0.2"), ("eth0", "10.0.0.99"), ("docker0", "172.17.0.1")];
+        let interfaces = addresses.into_iter().filter(|_| *node == name("other-1")).map(|(interface, address)| {
+            muster_types::InterfaceAddress {
+                interface: interface.to_owned(),
+                address: address.parse().unwrap(),
+                prefix: 24,
+            }
+        });
+        member.facts = Some(NodeFacts { interfaces: interfaces.collect(), ..NodeFacts::default() });
+        member.values = NodeValues::placeholders("value");
+    }
+
+    let document = file.render(&name("monitor-1"), &joined).unwrap().document;
+    assert_eq!(
+        ["10.0.0.50", "10.0.0.99", "172.17.0.1"].map(|address| document.contains(address)),
+        [true, false, false]
+    );
+}
+
+#[test]
 fn admit_names_other_machines() {
     let admitting = |sources: &str| format!("admit: [{{ port: 9090, from: {sources} }}]\n{MONITOR}");
     let some = admitting("[192.0.2.7/24, '2001:db8::1']");
