@@ -107,6 +107,15 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     assert_eq!(open_to(&lab, "a3"), "other");
     lab.hosts.run("a1", "systemctl is-active nftables && systemctl enable --quiet --now muster-agent");
 
+    // A port opens also where nothing that leaves the file is undone.
+    let keeping = "recipe: app, cloud_init: { muster: { prune: false } }";
+    describe(&lab, "{ port: [7001, 7003], from: everybody }", keeping, "");
+    lab.muster("up --yes").success();
+    wait_for("the open port", PATIENCE, || (open_to(&lab, "a3") == "other tcp udp").then_some(()));
+    describe(&lab, "", "recipe: app", "");
+    lab.muster("up --yes").success();
+    assert_eq!(open_to(&lab, "a3"), "other");
+
     describe(&lab, "", "", "");
     lab.muster("up --yes").success();
     assert_eq!(open_to(&lab, "a3"), "other tcp udp");

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use muster_api::port_filter::{FILE, PortFilter};
 use muster_api::{Check, CheckKind};
 use muster_doc::read::Findings;
+use muster_doc::template::to_plain_value;
 use muster_doc::{Diagnostic, Span, Tree};
 
 use crate::compile::context::{ClusterView, NodeValue};
@@ -42,8 +43,16 @@ impl Compiled {
         }
 
         let mut ports = declared.sources;
+        let has_unsafe_ports = !ports.is_empty();
         ports.retain(|_, sources| !is_everybody(sources));
         if ports.is_empty() {
+            if has_unsafe_ports && keeps_what_leaves(config) {
+                // The agent unloads a filter whose settings are gone.
+                let span = config.span;
+                let absent = Tree::map([("absent", Tree::seq(vec![Tree::text(FILE, span)], span))], span);
+                let rest = std::mem::replace(config, Tree::null(span));
+                *config = merge::merge(Tree::map([("muster", absent)], span), rest, out);
+            }
             return BTreeSet::new();
         }
         let nodes: BTreeSet<IpAddr> = view.joined_nodes().iter().flat_map(|node| node.source_addresses()).collect();
@@ -77,6 +86,10 @@ pub(in crate::compile) fn move_checks_inside(
     let urls = outside.urls.extract_if(.., |url| port_of_url(url).is_some_and(|port| closed.contains(&port)));
     let kinds = ports.chain(urls.map(|url| CheckKind::Url { url }));
     checks.extend(kinds.map(|kind| Check { kind, timeout_ms, stable_ms }));
+}
+
+fn keeps_what_leaves(config: &Tree) -> bool {
+    config.get("muster").and_then(|own| own.get("prune")).is_some_and(|prune| !to_plain_value(prune).is_true())
 }
 
 fn is_on_this_machine(group: &Group) -> bool {
