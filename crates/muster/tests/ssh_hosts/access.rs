@@ -197,3 +197,16 @@ fn the_login_account_keeps_the_accepted_key_and_loses_the_others_despite_a_faile
     lab.muster("down --yes").success();
     lab.hosts.run("a2", "true");
 }
+
+#[test]
+fn a_leaver_with_sudo_from_elsewhere_expires_also_without_a_rollout() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], rollout: false, users: { guest: {} }");
+    lab.muster("up").success();
+    lab.hosts.run("a1", "echo 'guest ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; sudo -nlU guest /bin/sh");
+
+    lab.describe("hosts: [a1], rollout: false");
+    lab.muster("up --yes").success();
+    assert_ne!(lab.hosts.run("a1", "grep ^guest: /etc/shadow | cut -d : -f 8").trim(), "");
+    lab.muster("down --yes").success();
+}

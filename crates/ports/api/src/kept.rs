@@ -75,6 +75,9 @@ pub struct Origins {
     /// The ids of the steps that cannot be reverted. `None` if the owner or the agent was older than 0.5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub irreversible: Option<BTreeSet<String>>,
+    /// The account with which the owner logs in to this existing host, if it is known. It is given only when a user leaves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login_account: Option<String>,
     /// Whether a revert or rollback returns the node to this document.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_earlier: bool,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, EventBody, StepOutcome};
-use muster_cloudinit::{Purpose, Step, parse_document};
+use muster_cloudinit::{Purpose, Step, StepKind, parse_document};
 use muster_recipe::System;
 use muster_spec::DEFAULT_TIMEOUT;
 use muster_stdx::Backoff;
@@ -243,6 +243,7 @@ pub(crate) async fn apply(
     let limit = node.desired.and_then(|desired| desired.timeout);
     let steps = parse_document(&rendered.document).map(|document| document.steps).unwrap_or_default();
     let offered = downloads::offered(&steps);
+    let login_account = Box::pin(login_account(node, &steps)).await;
     let limit = limit.unwrap_or_else(|| DEFAULT_TIMEOUT.saturating_add(command_timeouts(steps)));
     let deadline = Instant::now() + limit;
     if !node.outdated.is_empty() {
@@ -260,8 +261,9 @@ pub(crate) async fn apply(
     let mut supplied = BTreeSet::new();
     loop {
         let offered_sources = offered.difference(&supplied).cloned().collect();
-        let request =
+        let mut request =
             ApplyRequest { reload: progress.reloads, is_on_trial, offered_sources, ..request(node, rendered)? };
+        request.origins.login_account.clone_from(&login_account);
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
             Ok(Ok(())) => match progress.failed.take() {
@@ -298,6 +300,17 @@ pub(crate) async fn apply(
         }
         node.wait_for_agent(pause).await?;
     }
+}
+
+/// An account that leaves these steps expires, unless the owner needs it. Finding that out takes a log-in.
+async fn login_account(node: &NodeRun<'_>, steps: &[Step]) -> Option<String> {
+    let host = node.desired.and_then(host_of)?;
+    let former = parse_document(node.record.document.as_ref()?.expose()).ok()?.steps;
+    let is_gone = |user: &&Step| steps.iter().all(|step| step.id != user.id);
+    former.iter().filter(|step| matches!(step.kind, StepKind::User(_))).find(is_gone)?;
+
+    let hosts = node.run.config.providers.existing_hosts()?;
+    Some(hosts.login_account(host).await?.name)
 }
 
 fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop> {

@@ -59,6 +59,10 @@ pub(in crate::apply) struct Transition<'a> {
 }
 
 impl List {
+    pub(in crate::apply) fn login_account(&self) -> Option<&str> {
+        self.origins.login_account.as_deref()
+    }
+
     pub(in crate::apply) fn path(folder: &Path) -> PathBuf {
         folder.join(FILE)
     }

@@ -16,6 +16,8 @@ use super::Shared;
 use super::progress::{Failure, milliseconds};
 use super::step_runner::{Mode, Stop, Worker};
 use super::steps::{Grants, StepError, look_up_accounts};
+use crate::apply::removal::List;
+use crate::apply::steps::undo::Ledger;
 
 /// The name of the step in progress reports; it is not part of the document.
 pub(super) const STEP: &str = "access";
@@ -55,7 +57,7 @@ impl Worker {
         let begun = Instant::now();
         let ends_access = self.shared.grants().ending(&self.document.steps).is_ok_and(|ending| !ending.is_empty());
         let _space = ends_access.then(|| reserve::release(&self.shared.folder));
-        let result = self.shared.grants().revoke_others(&self.document.steps, spared, &OwnerLogin::Unknown).await;
+        let result = self.shared.grants().revoke_others(&self.document.steps, spared, &self.owner_login()).await;
         let duration_ms = milliseconds(begun.elapsed());
         for warning in self.shared.machine.take_warnings() {
             self.run.warn(format!("{STEP}: {warning}"));
@@ -67,6 +69,14 @@ impl Worker {
             self.run.ended(self.start_access(), StepOutcome::Done, duration_ms, Some(detail));
         }
         self.require_known_access()
+    }
+
+    fn owner_login(&self) -> OwnerLogin {
+        if Ledger::of(&self.shared.machine).is_none() {
+            return OwnerLogin::None;
+        }
+        let name = List::read(&self.shared.folder).ok().and_then(|list| list.login_account().map(str::to_owned));
+        name.map_or(OwnerLogin::Unknown, |name| OwnerLogin::Account { name, key: None })
     }
 
     /// A run must not succeed while a damaged record may hide access.
