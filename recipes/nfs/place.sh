@@ -22,13 +22,13 @@ place_obstacle() (
     place_processes "$folder" | sed -n 's/^./a folder that is in use by the processes &/p'
 )
 
-# place_attribute +i|-i FOLDER…: changes the attribute *immutable* of each folder, also below a mount. With it, not even root can
-# create files there. Only a new mount namespace loses the mounts. File systems without the attribute stay as they are.
+# place_attribute +i|-i FOLDER…: changes the attribute *immutable* of each folder and of those in it, also below a mount. With it, not
+# even root can create files there. Keys of SSH stay removable. Only a new mount namespace loses the mounts. File systems without the attribute stay as they are.
 place_attribute() {
   # shellcheck disable=SC2016
   unshare --mount sh -c '
     for folder; do
       while grep -qF " $folder " /proc/self/mounts; do umount --lazy --no-mtab --no-canonicalize "$folder" || break; done
-      grep -qF " $folder " /proc/self/mounts || chattr "$0" "$folder"
+      grep -qF " $folder " /proc/self/mounts || find "$folder" -xdev -name .ssh -prune -o -type d -exec chattr "$0" {} +
     done' "$@" 2> /dev/null || true
 }

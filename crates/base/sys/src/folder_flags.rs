@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
@@ -52,6 +52,14 @@ impl FolderFlags {
         Ok(())
     }
 
+    /// The same for the folders in it, also if a mount covers them. Keys of SSH must stay removable, so `.ssh` is left out.
+    pub fn set_immutable_inside(&self, is_immutable: bool) {
+        let own = PathBuf::from(format!("/proc/self/fd/{}", self.0.as_raw_fd()));
+        for folder in folders_in(&own) {
+            set_in_tree(&folder, is_immutable);
+        }
+    }
+
     fn read(&self) -> io::Result<libc::c_int> {
         let mut flags: libc::c_int = 0;
         // SAFETY: an open file, and the kernel writes one int.
@@ -62,15 +70,25 @@ impl FolderFlags {
 
 /// Takes the attribute from all folders of a tree, and follows no links. Returns whether a folder had it.
 pub(crate) fn make_tree_mutable(top: &Path) -> bool {
+    set_in_tree(top, false)
+}
+
+fn set_in_tree(top: &Path, is_immutable: bool) -> bool {
     let mut has_changed = false;
     let mut folders = vec![top.to_owned()];
     while let Some(path) = folders.pop() {
+        if is_immutable && path.ends_with(".ssh") {
+            continue;
+        }
         let Ok(folder) = nix::fcntl::open(&path, OPEN_FOLDER, Mode::empty()).map(FolderFlags) else { continue };
-        has_changed |= folder.is_immutable().unwrap_or(false) && folder.set_immutable(false).is_ok();
-
-        let entries = fs_err::read_dir(&path).into_iter().flatten().flatten();
-        let inner = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-        folders.extend(inner.map(|entry| entry.path()));
+        let differs = folder.is_immutable().is_ok_and(|found| found != is_immutable);
+        has_changed |= differs && folder.set_immutable(is_immutable).is_ok();
+        folders.extend(folders_in(&path));
     }
     has_changed
+}
+
+fn folders_in(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs_err::read_dir(path).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }

@@ -70,16 +70,21 @@ fn a_mount_hides_nothing_and_its_place_refuses_writes(lab: &Lab) {
     lab.describe_used(&format!("{WIKI}, {MOUNT}"));
     ask(lab, "install -D /etc/hostname /srv/work/old/thesis");
     assert_fails(lab, "up --yes", &["would hide files such as /srv/work/old/thesis", "nothing was changed"]);
-    ask(lab, "rm -r /srv/work/old; systemd-run --unit job -p Type=exec --working-directory /srv/work sleep infinity");
+    ask(
+        lab,
+        "rm /srv/work/old/thesis; systemd-run --unit job -p Type=exec --working-directory /srv/work sleep infinity",
+    );
     assert_fails(lab, "up --yes", &["would hide a folder that the process", "nothing was changed"]);
     ask(lab, "systemctl stop job");
     up(lab, MOUNT);
 
     assert_eq!(ask(lab, &format!("umount /srv/work && echo missing; {WRITE}")), "missing");
+    assert_eq!(ask(lab, "touch /srv/work/old/result || echo refused"), "refused");
     up(lab, MOUNT);
     assert_eq!(ask(lab, WRITE), "written");
     up(lab, "");
     assert_eq!(ask(lab, &format!("mountpoint -q /srv/work || {WRITE}")), "written");
+    assert_eq!(ask(lab, "touch /srv/work/old/result && echo written"), "written");
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Ledger<'_> {
         Ok(self.covered(target)?.is_some_and(|covered| !covered.has_left))
     }
 
-    /// Makes the folder below the mount immutable. Where that is impossible, `check_mount_point` finds what was written.
+    /// Makes the folders below the mount immutable. Where that is impossible, `check_mount_point` finds what was written.
     pub(crate) fn protect_mount_point(&self, mount: &Mount) -> Result<(), StepError> {
         let Some(folder) = self.folder_to_cover(mount) else { return Ok(()) };
         let target = target_of(mount);
@@ -66,8 +66,11 @@ impl Ledger<'_> {
         let owns_attribute = is_mutable || self.covered(&target)?.is_some_and(|covered| covered.owns_attribute);
 
         self.put_record(&key(&target), &Covered { folder, at: SystemTime::now(), owns_attribute, has_left: false })?;
-        if let Some(Err(error)) = flags.map(|flags| flags.set_immutable(true)) {
-            tracing::info!(%error, point = mount.point, "a mount point cannot be made immutable");
+        if let Some(flags) = flags.filter(|_| owns_attribute) {
+            match flags.set_immutable(true) {
+                Ok(()) => flags.set_immutable_inside(true),
+                Err(error) => tracing::info!(%error, point = mount.point, "a mount point cannot be made immutable"),
+            }
         }
         Ok(())
     }
@@ -77,6 +80,7 @@ impl Ledger<'_> {
         if covered.owns_attribute
             && let Ok(flags) = FolderFlags::below_mounts(&covered.folder)
         {
+            flags.set_immutable_inside(false);
             flags.set_immutable(false).map_err(StepError::write(&covered.folder))?;
         }
         self.put_record(&key(target), &Covered { owns_attribute: false, has_left: true, ..covered })
