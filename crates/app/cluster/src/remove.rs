@@ -18,7 +18,7 @@ const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
 
 /// The nodes whose machines the removal of the cluster deletes with their disks.
-pub async fn deleted_nodes(opened: &Opened) -> Result<Vec<NodeRecord>, Failure> {
+pub(crate) async fn deleted_nodes(opened: &Opened) -> Result<Vec<NodeRecord>, Failure> {
     let mut records = opened.nodes().await?;
     records.retain(|record| record.machine.as_ref().is_some_and(|it| !opened.providers.of(it).keeps_machines()));
     Ok(records)

@@ -180,6 +180,10 @@ cloud_init: { users: [writer], runcmd: ['mkdir /srv/notes; echo x >/srv/notes/fi
     lab.sandbox.write("recipes/notes/recipe.yaml", recipe);
     lab.describe("hosts: [a1], recipe: notes");
     lab.muster("up").success();
+    assert_says(
+        &lab.run(&["sh", "-c", "cd recipes; \"$0\" down --yes", lab.sandbox.program().to_str().unwrap()]).exits(64),
+        &["was not named"],
+    );
     lab.muster("up --expires 2s --yes").success();
     let log = wait_for("the list of what remains", PATIENCE, || {
         Some(lab.muster("logs --cluster lab")).filter(|log| log.stdout.contains("remaining on a1: users writer"))

@@ -96,7 +96,7 @@ fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestam
     };
     let is_near = end.duration_since(now) < end.duration_since(start) / EXPIRY_NOTICE_DIVISOR;
     let cause = format!(
-        "the cluster expires at {}, which deletes it unless it has protected data",
+        "the cluster expires at {}, which removes it unless that would delete protected data",
         end.strftime("%Y-%m-%d %H:%M UTC")
     );
     Condition::new(

@@ -9,7 +9,7 @@ use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::remove::{deleted_nodes, forget, give_up, require_no_backups};
+use muster_cluster::remove::{forget, give_up, require_no_backups};
 use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
 use muster_engine::{Exit, Outcome, holds_data};
@@ -56,7 +56,7 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
         require_no_backups(opened).await?;
     }
     if context.yes && context.is_implied(request.cluster.as_deref(), &name) {
-        refuse_protected(&name, found.as_ref().ok().map(|(opened, _)| opened), context).await?;
+        refuse_protected(&name, context).await?;
     }
     // A node that was never created has no data to lose.
     let made = store.nodes(&name).await?.iter().filter(|node| node.machine.is_some()).count();
@@ -107,18 +107,15 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
 }
 
-/// `--yes` was not given with this cluster in mind for certain. `opened` is `None` if its providers cannot be reached.
-async fn refuse_protected(name: &ClusterName, opened: Option<&Opened>, context: &Context) -> Result<(), Failure> {
-    let nodes = match opened {
-        Some(opened) => deleted_nodes(opened).await?,
-        None => context.store()?.nodes(name).await?,
-    };
+/// The author of `--yes` may have meant another cluster. Existing hosts keep their disks, but lose their services and secrets.
+async fn refuse_protected(name: &ClusterName, context: &Context) -> Result<(), Failure> {
+    let nodes = context.store()?.nodes(name).await?;
     let protected: Vec<NodeName> = nodes.into_iter().filter(holds_data).map(|node| node.name).collect();
     if protected.is_empty() {
         return Ok(());
     }
     let message = format!("cluster {name} was not named, and has protected data on {}", fold(&protected));
-    let hint = format!("to delete that data, name the cluster: `muster down {name} --yes`");
+    let hint = format!("if you mean that cluster, name it: `muster down {name} --yes`");
     Err(Failure::usage(message, hint).because(ErrorCode::ProtectedData))
 }
 
