@@ -86,13 +86,23 @@ former_places() {
   done < $protected
 }
 
-# Prints the homes to export. The accounting is asked once a minute.
+# Prints the users that are not in the file, but still need their homes. Fails if that is unknown.
+other_users() {
+  echo "${member_groups:-}" | while read -r group; do
+    [ -z "$group" ] || getent group "$group" > /dev/null || exit 1
+  done || return 1
+  [ ! -s $exported_users ] || timeout 5 squeue --all --noheader --format %u || return 1
+  if systemctl is-enabled --quiet slurmdbd; then timeout 5 sacctmgr -nP show user format=user; fi
+} 2> /dev/null
+
+# Prints the homes to export. Slurm is asked once a minute, and no home is withdrawn without its answer.
 exported_homes() {
-  {
-    cat $exported_users 2> /dev/null
-    listed_users
-    if [ -z "$(find $run/accounting.asked -mmin -1 2> /dev/null)" ]; then touch $run/accounting.asked && accounted_users; fi
-  } | grep -x '[A-Za-z0-9_][A-Za-z0-9_.@-]*' | sort -u | update $exported_users
+  others=$(cat $exported_users 2> /dev/null) || true
+  if [ -z "$(find $run/accounting.asked -mmin -1 2> /dev/null)" ]; then
+    touch $run/accounting.asked
+    if answer=$(other_users); then others=$answer; fi
+  fi
+  { echo "$others"; listed_users; } | grep -x '[A-Za-z0-9_][A-Za-z0-9_.@-]*' | sort -u | update $exported_users
   while read -r name; do
     if [ -d "/home/$name" ] && [ ! -L "/home/$name" ]; then echo "/home/$name"; fi
   done < $exported_users

@@ -87,6 +87,9 @@ check_local_homes() {
 
 # Asks if this server exports all of /home now.
 check_exported_homes() {
+  for user in $(listed_users | with_usual_home); do
+    [ ! -L "/home/$user" ] || echo "refuse: /home/$user is a link, so other nodes would not get this home; replace the link with a bind mount"
+  done
   if grep -qs '^/home ' /etc/exports.d/slurm.exports; then
     echo "interrupts_work: exports each home by itself, which closes the files that jobs and log-ins on other nodes have open in their homes"
   elif ! grep -qF ' /run/slurm-shares/export/home ' /proc/self/mounts; then
