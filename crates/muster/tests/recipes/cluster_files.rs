@@ -19,6 +19,7 @@ scenarios! {
     secrets_are_delivered_stored_and_never_shown,
     other_accounts_of_a_node_get_no_secret,
     mistakes_that_compile_are_refused_before_a_cluster_exists,
+    a_rollback_asks_before_a_private_file_becomes_readable,
 }
 
 #[test]

@@ -17,6 +17,8 @@ pub struct Command {
     pub keep_going: bool,
     /// Whether it runs again when it returns to a machine that has kept its effects.
     pub repeats: bool,
+    /// Whether it runs again after an edit only because it has `env`, and not because its author has said so.
+    pub reruns_unasked: bool,
     /// Time limit; `None` means the default of the executor.
     pub timeout: Option<Duration>,
 }

@@ -52,8 +52,9 @@ fn command(fields: &mut Fields, section: Section, keep_going: bool, index: usize
         fields.unsuitable(item, format!("`{name}` contains a NUL byte"), "remove it: shells cannot read it");
         return None;
     }
-    let kind =
-        StepKind::Command(Command { section, text, keep_going, repeats: fields.flag(item, "repeat", true), timeout });
+    let repeats = fields.flag(item, "repeat", true);
+    let reruns_unasked = rerun && present(item, "rerun").is_none();
+    let kind = StepKind::Command(Command { section, text, keep_going, repeats, reruns_unasked, timeout });
     let undo = undo(fields, item).map(|undo| with_variables(undo, &variables));
     Some(Draft { undo, ..Draft::once(name, kind, rerun) })
 }

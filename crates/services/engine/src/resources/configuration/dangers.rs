@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use muster_cloudinit::migrations::only_starts_software;
-use muster_cloudinit::{Absent, Class, Item, Reaction, Step, StepKind, parse_document};
+use muster_cloudinit::{Absent, Class, Command, Item, Reaction, Section, Step, StepKind, parse_document};
 use muster_plan::Change;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
 use muster_store::NodeRecord;
@@ -21,12 +21,20 @@ use crate::report::file_changes::Comparison;
 const ONCE: Class = Class::Once { rerun: false };
 const REPEATED: &str = "this command has run on the machine before it left the file, and runs a second time; \
                         with `repeat: false`, it counts as done";
+const RERUN: &str = "this command or its `env` has changed, so it runs a second time; `rerun: true` accepts that";
+const READABLE: &str = "the earlier version has no mode for this private file, so all accounts can read it again";
+const OTHERS_READ: u32 = 0o004;
 const ON_TOP: &str = "it runs on top of the former command, whose `undo` is held back by the protected data";
 const DELETED: &str = "the file may be protected data, of which the node keeps only a backup";
 
-/// What needs a question because the file does not show it: commands that an existing host runs on top of their former
-/// versions, and rights that a user gets from a second recipe.
-pub(super) fn of_unasked(comparison: &Comparison<'_>, prepared: &Prepared, action: &Action) -> Vec<ResourceChange> {
+/// What needs a question because the file does not show it: commands that run on top of their former
+/// versions, private files that a rollback makes readable, and rights that a user gets from a second recipe.
+pub(super) fn of_unasked(
+    comparison: &Comparison<'_>,
+    prepared: &Prepared,
+    action: &Action,
+    is_rollback: bool,
+) -> Vec<ResourceChange> {
     let node = &action.node;
     let record = prepared.observation.records.get(node);
     let Some((applied, rendered)) =
@@ -55,6 +63,20 @@ pub(super) fn of_unasked(comparison: &Comparison<'_>, prepared: &Prepared, actio
         });
     }
 
+    if is_applied {
+        let old = comparison.applied(node, action.verb);
+        let new = parse_document(&rendered.document).map(|document| document.steps).unwrap_or_default();
+        for step in &new {
+            let Some(before) = old.iter().find(|before| before.id == step.id) else { continue };
+            if runs_again_unasked(step, before) && old.iter().all(|other| other.hash != step.hash) {
+                changes.push(change(step.id.as_str(), RERUN).with_risk(Risk::INTERRUPTS_WORK));
+            }
+            if is_rollback && becomes_readable(step, before) {
+                changes.push(change(step.id.as_str(), READABLE).with_risk(Risk::OPENS_ACCESS));
+            }
+        }
+    }
+
     if !rendered.origins.joined_users.is_empty() {
         let old = comparison.applied(node, action.verb);
         let new = comparison.render(node, 0).unwrap_or_default();
@@ -69,6 +91,18 @@ pub(super) fn of_unasked(comparison: &Comparison<'_>, prepared: &Prepared, actio
         }
     }
     changes
+}
+
+fn runs_again_unasked(step: &Step, before: &Step) -> bool {
+    let is_unasked = |command: &Command| command.reruns_unasked && command.section == Section::Run;
+    matches!(&step.kind, StepKind::Command(command) if is_unasked(command)) && step.hash != before.hash
+}
+
+/// A version of an earlier release gives a file with a secret the ordinary mode.
+fn becomes_readable(step: &Step, before: &Step) -> bool {
+    let (StepKind::File(new), StepKind::File(old)) = (&step.kind, &before.kind) else { return false };
+    let was_private = old.mode.or(old.private_mode).is_some_and(|mode| mode & OTHERS_READ == 0);
+    was_private && !new.append && new.mode.or(new.private_mode).is_none()
 }
 
 fn rights<'a>(steps: &'a [Step], name: &str) -> BTreeSet<&'a String> {

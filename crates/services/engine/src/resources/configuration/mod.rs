@@ -54,7 +54,12 @@ impl Resource for Configuration {
         let mut grouped: BTreeMap<Removal, Vec<NodeName>> = BTreeMap::new();
         for action in actions {
             let preview = inputs.prepared.previews.of(&action.node);
-            plan.changes.extend(dangers::of_unasked(&comparison, inputs.prepared, action));
+            plan.changes.extend(dangers::of_unasked(
+                &comparison,
+                inputs.prepared,
+                action,
+                inputs.desired_state.is_rollback(),
+            ));
             plan.changes.extend(dangers::of_edit(&comparison, inputs.prepared, action));
             let removals = match preview {
                 Some(preview) => preview.reply.removals.clone(),
