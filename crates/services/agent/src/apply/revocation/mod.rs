@@ -14,10 +14,10 @@ use muster_cloudinit::{Grant, StepKind};
 
 use super::Shared;
 use super::progress::{Failure, milliseconds};
+use super::removal::List;
 use super::step_runner::{Mode, Stop, Worker};
+use super::steps::undo::Ledger;
 use super::steps::{Grants, StepError, look_up_accounts};
-use crate::apply::removal::List;
-use crate::apply::steps::undo::Ledger;
 
 /// The name of the step in progress reports; it is not part of the document.
 pub(super) const STEP: &str = "access";
