@@ -120,6 +120,13 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     lab.muster("up --yes").success();
     assert_eq!(open_to(&lab, "a3"), "other tcp udp");
 
+    // The port of a user's own program opens again only after a question.
+    describe(&lab, "{ port: 7002, from: 192.0.2.0/24 }", "ports: [7002]", "");
+    lab.muster("up --yes").success();
+    assert_eq!(open_to(&lab, "a3"), "tcp udp");
+    describe(&lab, "", "ports: [7002]", "");
+    assert_says(&lab.muster("up").exits(64), &["new access to port 7002"]);
+
     // The port of sshd never closes.
     lab.hosts.run("a1", "printf 'Port 22\\nPort 7003\\n' >/etc/ssh/sshd_config.d/ports.conf");
     describe(&lab, "", "recipe: app", "");

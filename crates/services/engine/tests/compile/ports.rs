@@ -90,7 +90,7 @@ fn the_filter_admits_all_nodes_and_comes_before_packages() {
 fn the_filter_admits_the_address_from_which_a_node_connects() {
     let file = on_hosts(MONITOR);
     let mut joined = members(&file);
-    for (node, member) in &mut joined.0 {
+    for (node, member) in joined.0.iter_mut() {
         let addresses = [("eth0", "10.0.0.50"), ("eth0", "10.0.0.2"), ("eth0", "10.0.0.99"), ("docker0", "172.17.0.1")];
         let interfaces = addresses.into_iter().filter(|_| *node == name("other-1")).map(|(interface, address)| {
             muster_types::InterfaceAddress {

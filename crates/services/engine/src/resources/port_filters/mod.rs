@@ -73,7 +73,12 @@ impl Resource for PortFilters {
 }
 
 fn transitions(PlanInputs { engine, desired_state, prepared }: PlanInputs<'_>) -> Vec<(Transition, Verb)> {
-    let nodes = prepared.desired.iter().filter(|node| !node.recipes.port_access.unsafe_ports.is_empty());
+    let has_filter = |node: &DesiredNode| {
+        let document = prepared.observation.records.get(&node.name).and_then(|record| record.document.as_ref());
+        document.is_some_and(|document| document.expose().contains(FILE))
+    };
+    let nodes =
+        prepared.desired.iter().filter(|node| !node.recipes.port_access.unsafe_ports.is_empty() || has_filter(node));
     let nodes: BTreeMap<_, _> = nodes.map(|node| (&node.name, node)).collect();
     if nodes.is_empty() {
         return Vec::new();
@@ -93,10 +98,13 @@ fn transitions(PlanInputs { engine, desired_state, prepared }: PlanInputs<'_>) -
         let (old, new) = (filter_in(&comparison.applied(&node.name, action.verb)), filter_in(&steps));
         let access = &node.recipes.port_access;
         let forgeable = access.forgeable.keys().filter(|port| new.ports.contains_key(*port));
+        // A port that only `admit` has limited opens when that entry leaves the file.
+        let opened = old.ports.keys().filter(|port| access.for_everybody.contains(port));
+        let ports = access.unsafe_ports.iter().chain(opened).copied().collect();
         let transition = Transition {
             node: node.clone(),
-            losses: difference(&access.unsafe_ports, &old, &new),
-            gains: difference(&access.unsafe_ports, &new, &old),
+            losses: difference(&ports, &old, &new),
+            gains: difference(&ports, &new, &old),
             first_forgeable: forgeable.filter(|port| !is_filtered_somewhere(port)).copied().collect(),
             machine: Machine::New,
         };
