@@ -38,7 +38,7 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     lab.describe("hosts: [a1]");
     let plan = lab.muster("plan --diff").success();
     let expected = [
-        "guest (keys, sudo, password, group adm, group users, account)",
+        "guest (keys, sudo, password, group adm, group users, account if Muster has created it)",
         "/home/guest/.ssh/authorized_keys on web-1: loses the key",
         "loses the rule asked ALL=(ALL) ALL",
         "guest loses the password",
@@ -199,10 +199,12 @@ fn the_login_account_keeps_the_accepted_key_and_loses_the_others_despite_a_faile
 }
 
 #[test]
-fn a_leaver_with_sudo_from_elsewhere_expires_also_without_a_rollout() {
+fn a_leaver_expires_also_with_sudo_from_elsewhere_and_after_the_cluster_was_rebuilt() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1], rollout: false, users: { guest: {} }");
-    lab.muster("up").success();
+    for command in ["up", "down --yes", "up --yes"] {
+        lab.muster(command).success();
+    }
     lab.hosts.run("a1", "echo 'guest ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; sudo -nlU guest /bin/sh");
 
     lab.describe("hosts: [a1], rollout: false");

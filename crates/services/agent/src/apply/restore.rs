@@ -40,6 +40,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
+    undo::Ledger::on(&machine).remember_created_users().map_err(|error| error.one_line())?;
     let has_filter = crate::port_filter::has_settings();
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };

@@ -1,7 +1,8 @@
 //! Compares a new document with the one that a node has applied, and decides what has to be done. Pure.
 
 use muster_cloudinit::{
-    Change as Difference, CloudConfig, Grant, diff, document_hash, parse_document, read_document, revoked, with_past,
+    Change as Difference, CloudConfig, Grant, GrantKind, diff, document_hash, parse_document, read_document, revoked,
+    with_past,
 };
 use muster_doc::{SourceMap, Tree, parse};
 use muster_plan::Change;
@@ -58,7 +59,13 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
 /// The reason for a change that ends the access of users, if it does.
 pub(crate) fn revocation(grants: &[Grant]) -> Option<String> {
     let users = grants.chunk_by(|one, other| one.user == other.user).map(|own| {
-        let kinds: Vec<String> = own.iter().map(|grant| grant.kind.to_string()).collect();
+        let kinds: Vec<String> = own
+            .iter()
+            .map(|grant| match &grant.kind {
+                GrantKind::Account => "account if Muster has created it".to_owned(),
+                kind => kind.to_string(),
+            })
+            .collect();
         format!("{} ({})", own[0].user, kinds.join(", "))
     });
     let users = users.collect::<Vec<_>>().join(", ");

@@ -192,7 +192,8 @@ pub(crate) fn possibly_given(machine: &Machine, mut grants: BTreeSet<Grant>) -> 
 pub(crate) fn given_by(machine: &Machine, steps: &[Step]) -> BTreeSet<Grant> {
     let (ledger, accounts) = (Ledger::on(machine), Accounts::load(machine));
     let is_foreign = |name: &str| {
-        !ledger.has_created_user(name) && accounts.as_ref().is_ok_and(|accounts| accounts.passwd.row(name).is_some())
+        !ledger.has_ever_created_user(name)
+            && accounts.as_ref().is_ok_and(|accounts| accounts.passwd.row(name).is_some())
     };
     let mut given = grants(steps);
     given.retain(|Grant { user, kind }| {
@@ -258,7 +259,7 @@ impl Revocation<'_> {
             OwnerLogin::Account { name, .. } => name == user,
             OwnerLogin::Unknown => may_use_sudo(self.machine, user),
         };
-        let is_foreign = Ledger::of(self.machine).is_some_and(|ledger| !ledger.has_created_user(user));
+        let is_foreign = Ledger::of(self.machine).is_some_and(|ledger| !ledger.has_ever_created_user(user));
         if may_be_owner {
             Some("the account may use sudo, and Muster may log in with it")
         } else if is_foreign && claimed_accounts(self.steps).next().is_none() {

@@ -6,6 +6,7 @@ pub(crate) mod change;
 mod file_systems;
 mod file_user;
 pub(crate) mod files;
+mod former_accounts;
 pub(crate) mod fstab;
 mod ids;
 mod items;
