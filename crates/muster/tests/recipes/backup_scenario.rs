@@ -56,7 +56,7 @@ fn a_machine_with_backups_is_deleted_only_on_request() {
     sandbox.write("cluster.yaml", &format!("{file}expires: 20s\n"));
     sandbox.muster(&["up", "--yes"]).success();
     wait_for("the expiry", PATIENCE, || {
-        sandbox.muster(&["status", "--json"]).stdout.contains("was stopped because it has protected data").then_some(())
+        sandbox.muster(&["status", "--json"]).stdout.contains("stays because it has protected data").then_some(())
     });
     sandbox.muster(&["extend", "--forever"]).success();
     sandbox.muster(&["start"]).success();

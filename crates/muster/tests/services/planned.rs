@@ -82,7 +82,7 @@ fn a_preview_of_down_stops_nothing_and_an_expiry_stops_services_in_order() {
     lab.muster("up --expires 3s").success();
     lab.expect_events(&["index INT n-1", "index down n-1", "store TERM n-1", "store down n-1"]);
     wait_for("the end of the expiry", PATIENCE, || {
-        lab.muster("status --json").stdout.contains("was stopped because it has protected data").then_some(())
+        lab.muster("status --json").stdout.contains("stays because it has protected data").then_some(())
     });
     lab.muster("down --yes").success();
 }

@@ -185,6 +185,9 @@ cloud_init: { users: [writer], runcmd: ['mkdir /srv/notes; echo x >/srv/notes/fi
         &["was not named"],
     );
     lab.muster("up --expires 2s --yes").success();
+    wait_for("the expiry", PATIENCE, || lab.muster("status --json").stdout.contains("stays because").then_some(()));
+    lab.describe("hosts: [a1], recipe: notes, keep: false");
+    lab.muster("up --expires 2s --yes").success();
     let log = wait_for("the list of what remains", PATIENCE, || {
         Some(lab.muster("logs --cluster lab")).filter(|log| log.stdout.contains("remaining on a1: users writer"))
     });

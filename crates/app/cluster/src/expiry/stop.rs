@@ -1,4 +1,4 @@
-//! Stops an expired cluster whose removal would delete protected data or backups.
+//! Stops an expired cluster that has protected data or backups, instead of removing it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,9 @@ const DRAIN: Duration = Duration::from_mins(2);
 pub(super) async fn is_spared(opened: &Opened) -> Result<bool, Failure> {
     let nodes = deleted_nodes(opened).await?;
     let with_backups = stores_backups(&*opened.store, &opened.name, nodes.iter().map(|node| &node.name))?;
-    Ok(nodes.iter().any(|node| node.keep) || !with_backups.is_empty())
+    // Existing hosts would keep their disks, but lose their services and the secrets that their data needs.
+    let is_protected = |node: &NodeRecord| node.keep && node.machine.is_some();
+    Ok(opened.nodes().await?.iter().any(is_protected) || !with_backups.is_empty())
 }
 
 /// The nodes that an expiry has yet to stop. Existing hosts keep running.

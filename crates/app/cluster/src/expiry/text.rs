@@ -27,7 +27,7 @@ pub fn sentence(cluster: &str, ends_at: Option<Timestamp>, idle_ms: Option<u64>)
     let idle = idle_ms.map(|idle| format!("when idle for {}", exact(idle.into())));
     let when = [ends, idle].into_iter().flatten().collect::<Vec<_>>().join(", or ");
     format!(
-        "{cluster} will be removed with its data {when}, or stopped if that would delete protected data. To keep it longer: muster extend {cluster} 8h"
+        "{cluster} will be removed with its data {when}, or stopped if it has protected data. To keep it longer: muster extend {cluster} 8h"
     )
 }
 
@@ -39,7 +39,7 @@ pub fn planned(lifetime: Lifetime) -> Option<String> {
     let when: Vec<String> = [expires, idle].into_iter().flatten().collect();
     (!when.is_empty()).then(|| {
         format!(
-            "The cluster will be removed automatically {}. If that would delete protected data, it is only stopped.",
+            "The cluster will be removed automatically {}. With protected data, it is only stopped.",
             when.join(", or ")
         )
     })

@@ -71,7 +71,7 @@ fn certificate(name: &str, end: Timestamp, notice: SignedDuration, now: Timestam
 pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, context: &Context) -> Option<Condition> {
     let condition = expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now());
     if check::has_stopped(cluster, context) {
-        let cause = "the cluster has expired, and was stopped because it has protected data".to_owned();
+        let cause = "the cluster has expired, but stays because it has protected data; the machines that Muster has created are stopped".to_owned();
         let remedy = format!("run `muster start {0}` to use it again, or `muster down {0}` to delete it", cluster.name);
         return Some(Condition { state: HealthState::Warning, cause, remedy, deadline: None, ..condition });
     }
@@ -96,7 +96,7 @@ fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestam
     };
     let is_near = end.duration_since(now) < end.duration_since(start) / EXPIRY_NOTICE_DIVISOR;
     let cause = format!(
-        "the cluster expires at {}, which removes it unless that would delete protected data",
+        "the cluster expires at {}, which removes it unless it has protected data",
         end.strftime("%Y-%m-%d %H:%M UTC")
     );
     Condition::new(

@@ -43,7 +43,7 @@ impl Trial<'_> {
         self.lab.up("--expires 3s").success();
         let is_stopped = wait_for("the expiry", PATIENCE, || {
             let listed = self.lab.muster("ls --json").success().any_json();
-            let is_stopped = self.lab.muster("status edit --json").stdout.contains("was stopped because");
+            let is_stopped = self.lab.muster("status edit --json").stdout.contains("stays because");
             pause_unless(is_stopped || items(&listed["clusters"]).next().is_none()).then_some(is_stopped)
         });
         if is_stopped {
