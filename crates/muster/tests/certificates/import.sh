@@ -123,4 +123,4 @@ both_say invalid middle kept.pem
 new twin "$P256 -CA top.pem -CAkey top.key -subj /CN=top"
 list top twin
 cat top.pem >>twin.pem
-says 'has revoked a CA' muster ca import twin --cert twin.pem --key twin.key --crl top.crl
+says 'has revoked a CA' muster ca import twin --cert twin.pem --key twin.key --crl top.crl --yes

@@ -139,7 +139,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_stops_by_itself() 
     // As the release before has left a machine with an expiry.
     user.cloud.model().find(&first.id).unwrap().set("shutdown", "terminate");
     let documents = rusqlite::Connection::open(user.sandbox.state().join("documents.db")).unwrap();
-    assert_eq!(documents.execute("DELETE FROM document WHERE name LIKE '%keeps-disks'", []), Ok(1));
+    assert_ne!(documents.execute("DELETE FROM document WHERE name LIKE '%keeps-disks'", []).unwrap(), 0);
     user.muster("extend 2h").success();
     assert_eq!(user.instance("web-1").get("shutdown"), "stop");
     assert!(user.instance("web-1").tags[TAG] > first.tags[TAG]);

@@ -31,8 +31,8 @@ fn a_lost_disk_comes_back_from_a_server_and_plain_restic_reads_the_backup() {
         "a1",
         "rm /var/log/wiki-starts; systemctl stop wiki; umount /data && mkfs.ext4 -qF /dev/sdb && mount /data",
     );
-    // From now on it waits for its data, as after a boot.
-    site.on("a1", "systemctl start wiki");
+    // From now on it waits for its data, as after a boot. The agent cancels the start if it sees the empty disk just then.
+    site.on("a1", "systemctl start wiki; ! systemctl is-active --quiet wiki");
     site.fails("up --yes", &["--restore"]);
     restore_through_api(&site, "wiki-1");
     assert_eq!(site.on("a1", READ), WRITTEN);
