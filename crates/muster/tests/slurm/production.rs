@@ -93,6 +93,19 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     for other in ["tutor", "slurm-keys"] {
         as_root(&sandbox, "head-1", &log_in.replace("student", other)).exits(255);
     }
+
+    // A home that is a link is refused, and that of a former user is no longer exported.
+    as_root(&sandbox, "head-1", "mkdir /srv/guest; ln -s /srv/guest /home/guest").success();
+    assert_says(
+        &up(&sandbox, &file.replace("tutor, uid: 2002", "guest, uid: 2003")).exits(1).unwrapped(),
+        "/home/guest is a link",
+    );
+    up(&sandbox, &file.replace("- { name: tutor", "# { name: tutor")).success();
+    wait_for("the withdrawal of the home", PATIENCE, || {
+        (as_root(&sandbox, "compute-1", "ls /run/slurm-shares/home").stdout == "student\n").then_some(())
+    });
+    as_root(&sandbox, "head-1", "test -d /home/tutor").success();
+
     up(&sandbox, &plain).success();
     as_root(&sandbox, "head-1", &log_in).exits(255);
     as_root(&sandbox, "compute-2", "! mountpoint /scratch").success();
