@@ -151,6 +151,9 @@ impl Effect {
 }
 
 impl Item {
+    /// The name of the `ensure` step that loads the port filter.
+    pub const PORT_FILTER: &str = "muster-port-filter";
+
     /// The recipe whose `on_remove` it is. That may belong to a role, `RECIPE.ROLE`, or to a feature, `RECIPE+FEATURE`.
     pub fn removed_recipe(&self) -> Option<&str> {
         let Self::Reload(id) = self else { return None };
@@ -186,6 +189,11 @@ impl Item {
     /// Whether undoing it runs a script.
     pub fn is_command(&self) -> bool {
         matches!(self, Self::Command(_) | Self::Reload(_) | Self::Ensured(_))
+    }
+
+    /// Whether it is the step that loads the port filter, whose `undo` is Muster's own and deletes no data.
+    pub fn is_port_filter(&self) -> bool {
+        matches!(self, Self::Ensured(name) if name == Self::PORT_FILTER)
     }
 
     pub fn removal_interrupts_work(&self) -> bool {

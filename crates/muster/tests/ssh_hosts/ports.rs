@@ -133,8 +133,11 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     assert_says(&lab.muster("up --yes").exits(1), &["sshd listens on port 7003"]);
     lab.hosts.run("a1", "rm /etc/ssh/sshd_config.d/ports.conf");
 
+    // Protected data keeps the `undo` of other steps from running, but not that of the filter.
+    describe(&lab, "", "recipe: app, keep: true", "");
     lab.muster("up --yes").success();
-    lab.muster("down --yes").success();
+    let down = lab.muster("down lab --yes").success();
+    assert!(!down.to_string().contains("port-filter"), "{down}");
     assert_eq!(lab.ask("nft list tables; ls -d /run/muster/bin /etc/systemd/system/*/muster-port* 2>/dev/null"), "");
 }
 

@@ -4,7 +4,7 @@ use muster_api::Origins;
 use muster_cloudinit::{Effect, Item};
 
 use super::Stage;
-use super::list::{Entry, List, Transition};
+use super::list::{Entry, List, MAY_DELETE_DATA, Transition};
 use crate::apply::steps::StepError;
 use crate::apply::steps::undo::{self, Assessment, Ledger, Restored, SharedFiles, Undoer};
 
@@ -74,7 +74,7 @@ impl List {
             {
                 remaining.push(format!("{}: a copy of a file that the data on this host may need", saved.display()));
             }
-            if entry.effect.has_undo() && self.origins.is_protected {
+            if entry.effect.has_undo() && entry.reason.as_deref() == Some(MAY_DELETE_DATA) {
                 remaining.push(format!("the effects of {}, whose `undo` could delete data", entry.effect.step));
             }
             let is_due = match item {

@@ -18,7 +18,7 @@ const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
 const KEPT_MAX: usize = 5000;
 pub(super) const NOT_PRUNED: &str = "it left the file while `prune` was off";
-const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
+pub(super) const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
 const FOR_DATA: &str = "the data on this machine may need it";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -158,7 +158,7 @@ impl List {
 
         for entry in &mut self.entries {
             let item = &entry.effect.item;
-            if is_protected && item.is_command() {
+            if is_protected && item.is_command() && !item.is_port_filter() {
                 entry.reason = Some(MAY_DELETE_DATA.to_owned());
             }
             let is_pruned = transition.new.prunes && !self.origins.left_earlier.contains(&item.to_string());

@@ -50,7 +50,7 @@ pub(super) enum Stage {
     Access,
     /// A new program may need the port of an old one, and a reload must not see the old files.
     BeforeSteps,
-    /// A unit of the host starts again only with the files that it had.
+    /// A unit of the host starts again only with the files that it had, and ports open only after their units have stopped.
     AfterFiles,
     /// A file becomes readable only when it has its new content.
     AfterSteps,
@@ -63,6 +63,7 @@ impl Stage {
             | Item::FirstPassword { .. } => Self::Access,
             Item::Mode(_) | Item::Owner { .. } | Item::KeysFile(_) | Item::Attribute { .. } => Self::AfterSteps,
             Item::UnitState(_) => Self::AfterFiles,
+            _ if item.is_port_filter() => Self::AfterFiles,
             _ if item.is_list_of_rights() => Self::Access,
             _ => Self::BeforeSteps,
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use muster_api::port_filter::{FILE, PortFilter};
 use muster_api::{Check, CheckKind};
+use muster_cloudinit::Item;
 use muster_doc::read::Findings;
 use muster_doc::template::to_plain_value;
 use muster_doc::{Diagnostic, Span, Tree};
@@ -110,7 +111,7 @@ fn part(filter: &PortFilter, is_optional: bool, span: Span) -> Tree {
     let command = |verb: &str| text(&format!("{condition}{COMMAND} {verb}"));
     let step = [
         ("kind", text("ensure")),
-        ("name", text("muster-port-filter")),
+        ("name", text(Item::PORT_FILTER)),
         ("test", command("check")),
         ("command", command("load")),
         ("undo", command("unload")),
