@@ -11,6 +11,8 @@ use crate::{Action, CloudSummary, OpenPort, Plan, ResourceChange, ResourceVerb, 
 const STEPS_SHOWN_MAX: usize = 4;
 /// The same for the phrases that say what they do.
 const EFFECTS_SHOWN_MAX: usize = 6;
+/// The same for a new node, whose effects get a line each.
+const FIRST_EFFECTS_SHOWN_MAX: usize = 40;
 /// Up to this many nodes that lose their machines for the same reason get a line each, with the machine.
 const LOSSES_SHOWN_MAX: usize = 3;
 /// Longer node sets do not widen the lines of other nodes.
@@ -63,12 +65,17 @@ impl Plan {
         for image in self.images() {
             write!(f, "\n  *   image {image} is not built yet and will be built first")?;
         }
-        let lines: Vec<(Verb, String, String)> =
-            equal_actions(shown()).iter().map(|same| (same[0].verb, nodes_of(same), line(same))).collect();
+        let lines: Vec<(&Action, String, String)> =
+            equal_actions(shown()).iter().map(|same| (same[0], nodes_of(same), line(same))).collect();
         let widths = lines.iter().map(|(_, nodes, _)| nodes.len());
         let width = widths.filter(|width| *width <= NAME_WIDTH_MAX).max().unwrap_or(0);
-        for (verb, nodes, text) in &lines {
-            write!(f, "\n  {:<3} {nodes:<width$}  {text}", mark(*verb))?;
+        for (action, nodes, text) in &lines {
+            write!(f, "\n  {:<3} {nodes:<width$}  {text}", mark(action.verb))?;
+            if action.verb == Verb::Create {
+                for effect in effects(action, FIRST_EFFECTS_SHOWN_MAX) {
+                    write!(f, "\n        {effect}")?;
+                }
+            }
         }
         for (verb, change) in self.folded_changes() {
             let mark = match verb {
@@ -277,13 +284,18 @@ fn hosts(same: &[&Action]) -> Option<String> {
 }
 
 fn work(action: &Action) -> Option<String> {
-    if action.effects.is_empty() {
+    if action.effects.is_empty() || action.verb == Verb::Create {
         return (!action.steps.is_empty()).then(|| format!("runs {}", join(&action.steps)));
     }
-    let shown = &action.effects[..action.effects.len().min(EFFECTS_SHOWN_MAX)];
+    Some(effects(action, EFFECTS_SHOWN_MAX).join("; "))
+}
+
+/// The first effects, and the number of the others.
+fn effects(action: &Action, shown_max: usize) -> Vec<String> {
+    let mut shown: Vec<String> = action.effects.iter().take(shown_max).cloned().collect();
     let rest = action.effects.len() - shown.len();
-    let more = if rest > 0 { format!("; and {rest} more") } else { String::new() };
-    Some(format!("{}{more}", shown.join("; ")))
+    shown.extend((rest > 0).then(|| format!("and {rest} more")));
+    shown
 }
 
 fn join(names: &[impl fmt::Display]) -> String {

@@ -195,11 +195,13 @@ fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
         lab.describe_with("gossip: { metrics_port: 9400 }", "", &format!("hosts: [{hosts}], {data}, {keys}"));
     };
     describe("a1, a2, a3", "");
-    let new = ["on ssh: add 3", "web-[1-3]  add: new in the file (hosts a[1-3])", WARNING];
-    assert_says(&lab.muster("plan").success(), &new);
+    let plan = lab.muster("plan").success();
+    assert_says(&plan, &["on ssh: add 3", "web-[1-3]  add: new in the file (hosts a[1-3])", WARNING]);
+    assert_says(&plan, &["installs Muster's agent", "adds the folder /srv/pages"]);
     let first = lab.muster("up --yes").success();
     assert_says(&first, &["web-1  adding  (host a1)", "HOST", WARNING, PORT]);
     assert!(!first.stderr.contains("creating") && !first.stderr.contains("booting"), "{first}");
+    assert_says(&lab.muster("down").exits(64), &["release 3 hosts, which keep their disks"]);
 
     describe("a1, a2", "users: { bob: { sudo: 'ALL=(ALL) ALL' } }");
     let edit =

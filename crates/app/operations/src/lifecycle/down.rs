@@ -1,5 +1,7 @@
 //! Removes a cluster, and checks that nothing of it is left.
 
+use std::collections::BTreeMap;
+
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -14,9 +16,9 @@ use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
 use muster_engine::{Exit, Outcome, holds_data};
 use muster_plan::Plan;
-use muster_provider::Tags;
+use muster_provider::{Machine, Tags};
 use muster_store::ClusterRecord;
-use muster_types::{ClusterName, NodeName, RunId, fold};
+use muster_types::{ClusterName, MachineId, NodeName, RunId, fold};
 
 pub struct DownRequest {
     /// By name or by file.
@@ -59,20 +61,26 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
         refuse_protected(&name, context).await?;
     }
     // A node that was never created has no data to lose.
-    let made = store.nodes(&name).await?.iter().filter(|node| node.machine.is_some()).count();
-    let nodes = made.max(found.as_ref().map_or(0, |(_, listed)| listed.len()));
-    let noun = if nodes == 1 { "node" } else { "nodes" };
+    let recorded = store.nodes(&name).await?.into_iter().filter_map(|node| Some((node.name, node.machine?)));
+    let mut machines: BTreeMap<NodeName, MachineId> = recorded.collect();
+    if let Ok((_, listed)) = &found {
+        machines.extend(listed.iter().map(|machine| (machine.name.clone(), machine.id.clone())));
+    }
+    let is_released = |(node, machine): &(&NodeName, &MachineId)| match &found {
+        Ok((opened, _)) => opened.providers.of(machine).keeps_machines(),
+        Err(_) => record.as_ref().is_some_and(|record| record.reading.hosts.contains_key(*node)),
+    };
+    let released = machines.iter().filter(is_released).count();
     let rest = if request.give_up { ", and forget what cannot be removed" } else { "" };
-    let has_metal = found.as_ref().is_ok_and(|(opened, _)| opened.providers.network_boot().is_some());
-    let kept = if has_metal { " (except on the disks of bare-metal machines)" } else { "" };
-    let text = format!("Remove cluster {name} with its {nodes} {noun} and all their data{kept}{rest}?");
+    let text = format!("Remove cluster {name}{}{rest}?", consequences(machines.len() - released, released));
     if !context.ask(&Question::new(QuestionKind::RemoveCluster, text).about([&name]))? {
         return Ok((Removal::Declined, ExitStatus::FAILED));
     }
     if let Ok((opened, listed)) = &found
         && let Some(hosts) = opened.hosts(context)
     {
-        hosts.ask_password(&[], listed).await?;
+        let nodes: Vec<NodeName> = listed.iter().map(|machine| machine.name.clone()).collect();
+        hosts.ask_password(&[], &nodes).await?;
     }
     if let Some(ClusterRecord { reading, .. }) = &record {
         context.reporter.report(Report::OnHosts(&reading.named_hosts()));
@@ -105,6 +113,18 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     }
     let status = interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code()));
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
+}
+
+/// What happens to so many machines, as a part of the question.
+fn consequences(deleted: usize, released: usize) -> String {
+    let noun = if deleted == 1 { "node" } else { "nodes" };
+    let deletion = format!(" with its {deleted} {noun} and all their data");
+    let release = match released {
+        0 => return deletion,
+        1 => ", and release 1 host, which keeps its disks".to_owned(),
+        count => format!(", and release {count} hosts, which keep their disks"),
+    };
+    if deleted == 0 { release } else { deletion + &release }
 }
 
 /// The author of `--yes` may have meant another cluster. Existing hosts keep their disks, but lose their services and secrets.
@@ -158,7 +178,7 @@ async fn look(
     name: &ClusterName,
     is_recorded: bool,
     context: &Context,
-) -> Result<Option<(Opened, Vec<NodeName>)>, Failure> {
+) -> Result<Option<(Opened, Vec<Machine>)>, Failure> {
     let opened = if is_recorded {
         Box::pin(context.open_with_current_credentials(name)).await?
     } else {
@@ -166,7 +186,7 @@ async fn look(
         lost_keys::refuse(&opened).await?;
         opened
     };
-    let listed = opened.providers.list(&Tags::new()).await?.into_iter().map(|machine| machine.name).collect();
+    let listed = opened.providers.list(&Tags::new()).await?;
     Ok(Some((opened, listed)))
 }
 
@@ -206,4 +226,19 @@ async fn remove_local_state(
     outcome.exit = Exit::Done;
     remove_expired::settle(context).await?;
     Ok(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_question_tells_deleted_machines_from_released_hosts() {
+        assert_eq!(consequences(2, 0), " with its 2 nodes and all their data");
+        assert_eq!(consequences(0, 1), ", and release 1 host, which keeps its disks");
+        assert_eq!(
+            consequences(2, 3),
+            " with its 2 nodes and all their data, and release 3 hosts, which keep their disks"
+        );
+    }
 }
