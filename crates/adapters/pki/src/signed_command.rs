@@ -162,8 +162,7 @@ fn verify<'a>(
 
 /// Certificate, signature and body.
 fn parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
-    let (version, rest) = signed.split_first().filter(|(version, _)| **version == VERSION)?;
-    debug_assert_eq!(*version, VERSION);
+    let rest = signed.strip_prefix(&[VERSION])?;
     let (length, rest) = rest.split_first_chunk::<2>()?;
     let (certificate, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
     let (length, rest) = rest.split_first()?;

@@ -4,7 +4,7 @@
 pub mod absent;
 pub mod command;
 pub mod ensure;
-#[cfg(debug_assertions)]
+#[cfg(has_example_kind)]
 pub mod example;
 pub mod file;
 pub mod mount;
@@ -239,6 +239,6 @@ kinds! {
         "ensure" => Ensure(ensure::Ensure),
         "units" => Unit(unit::Unit),
         "reload" => Reload(reload::Reload),
-        #[cfg(debug_assertions)] "example" => Example(example::Sysctl),
+        #[cfg(has_example_kind)] "example" => Example(example::Sysctl),
     }
 }

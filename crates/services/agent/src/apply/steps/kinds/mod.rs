@@ -4,7 +4,7 @@
 mod absent;
 mod command;
 pub(in crate::apply) mod ensure;
-#[cfg(debug_assertions)]
+#[cfg(has_example_kind)]
 mod example;
 pub(in crate::apply) mod file;
 pub(in crate::apply) mod mount;
@@ -109,7 +109,7 @@ kinds! {
     Ensure(declared::ensure::Ensure),
     Unit(declared::unit::Unit),
     Reload(declared::reload::Reload),
-    #[cfg(debug_assertions)] Example(declared::example::Sysctl),
+    #[cfg(has_example_kind)] Example(declared::example::Sysctl),
 }
 
 /// One difference, unless the step `holds`.
