@@ -1,5 +1,5 @@
 #!/bin/sh
-# Refuses a mount that would hide something, and says if a client mounts the folder again.
+# Refuses a mount that would hide something or use SFTP unasked, and says if a client mounts the folder again.
 
 # A node that has had this mount keeps it, even if it hides files. A revert returns to such a mount.
 check_mount_point() {
@@ -13,6 +13,9 @@ check_mount_point() {
 }
 
 check_mount_point
+
+requirement=$MUSTER_NEW/files/etc/nfs-share/require-nfs
+if [ "$MUSTER_REASON" = install ] && [ -e "$requirement" ]; then sh "$requirement" | sed 's/^/refuse: /'; fi
 
 [ "$MUSTER_REASON" = change ] && systemctl is-active --quiet nfs-share || exit 0
 

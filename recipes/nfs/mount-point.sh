@@ -13,6 +13,8 @@ if [ -n "$former" ] && [ "$former" != "${2-}" ]; then
 fi
 if [ $# = 2 ]; then
     echo "$2" >"$record"
+    # It may be mounted already, from a server that does not answer.
+    timeout -s KILL 2 mkdir -p "$2" 2>/dev/null || true
     place_attribute +i "$(place_resolved "$2")"
 else
     rm -f "$record"

@@ -83,6 +83,7 @@ roles:
     packages: "{{ system.client }}"
     files:
       /etc/nfs-share/mount: { template: mount.sh.j2, mode: "0755" }
+      /etc/nfs-share/require-nfs: { template: require-nfs.sh.j2, mode: "0755" }
       /etc/nfs-share/probe: { template: probe.sh.j2, mode: "0755" }
       /etc/nfs-share/client_key: { template: client_key.j2, mode: "0600", needed_by_data: false }
       /etc/nfs-share/known_hosts: { template: known_hosts.j2 }
