@@ -144,6 +144,14 @@ roles:
       /etc/galaxy/worker: { template: worker.sh.j2, mode: "0755" }
       /etc/systemd/system/galaxy-data.service: { template: data.service.j2 }
       /etc/systemd/system/galaxy-worker.service: { source: worker.service }
+      /etc/galaxy/mount-point: { source: built-in/nfs/mount-point.sh, mode: "0755" }
+      /etc/galaxy/place.sh: { source: built-in/nfs/place.sh }
+    reload:
+      - { name: galaxy-mount-point, files: [/etc/galaxy/mount-point], command: /etc/galaxy/mount-point galaxy /srv/galaxy/shared, on_remove: skip }
+    on_remove: |
+      systemctl stop galaxy-data 2>/dev/null || true
+      chattr -i /srv/galaxy/shared/. 2>/dev/null || true
+      rm -f /var/lib/muster/galaxy-mount-point
     units:
       galaxy-data: { files: [/etc/galaxy/client_key, /etc/galaxy/known_hosts] }
       galaxy-worker: { files: [/etc/galaxy/access.json, /etc/galaxy/worker], timeout: 1h }
@@ -200,6 +208,14 @@ roles:
       /etc/galaxy/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/galaxy-data.service: { template: data.service.j2 }
       /etc/systemd/system/galaxy.service: { template: galaxy.service.j2 }
+      /etc/galaxy/mount-point: { source: built-in/nfs/mount-point.sh, mode: "0755" }
+      /etc/galaxy/place.sh: { source: built-in/nfs/place.sh }
+    reload:
+      - { name: galaxy-mount-point, files: [/etc/galaxy/mount-point], command: /etc/galaxy/mount-point galaxy /srv/galaxy/shared/tools, on_remove: skip }
+    on_remove: |
+      systemctl stop galaxy-data 2>/dev/null || true
+      chattr -i /srv/galaxy/shared/tools/. 2>/dev/null || true
+      rm -f /var/lib/muster/galaxy-mount-point
     features:
       postgresql:
         when: postgresql
