@@ -7,6 +7,8 @@ use crate::internal::FAILED;
 
 /// The removal script of the provider `ssh` passes it on.
 const HAS_SHARED_FILES: u8 = 76;
+/// That provider sets it. It is no argument, since the host may have the program of an earlier release.
+const LOGIN_ACCOUNT: &str = "MUSTER_LOGIN_ACCOUNT";
 
 pub(super) fn run(shared: &str) -> u8 {
     let shared = match shared {
@@ -16,7 +18,8 @@ pub(super) fn run(shared: &str) -> u8 {
     };
     let printer = Printer::new(Format::Text);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(restore_host(shared))) {
+    let restoration = restore_host(shared, std::env::var(LOGIN_ACCOUNT).ok());
+    match runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(restoration)) {
         Ok(Some(restored)) => {
             let shared = restored.shared.iter().map(|path| format!("restored {}", path.display()));
             let remaining = restored.remaining.into_iter().flat_map(|remaining| {

@@ -58,22 +58,34 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     assert!(lab.try_on("guest@a1", "test -e thesis"));
 
     on_host("usermod -aG adm asked");
-    lab.muster("down --yes").success();
+    assert_says(&lab.muster("down --yes").success(), &["the expired accounts guest;"]);
     on_host("id -nG asked | grep adm");
+    assert!(!lab.try_on("guest@a1", "true"));
+
+    // The account with which Muster logs in never expires, also if a cluster has created it.
+    on_host("usermod --expiredate '' guest; echo 'guest ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers");
+    lab.describe("hosts: [guest@a1], users: { guest: {} }");
+    for command in ["up --yes", "down --yes"] {
+        lab.muster(command).success();
+    }
+    assert!(lab.try_on("guest@a1", "true"));
 }
 
 #[test]
 fn down_removes_the_passwords_that_the_cluster_gave_to_its_users() {
     let lab = Lab::new(1);
-    let users =
-        ["given", "changed"].map(|name| format!("{{ name: {name}, lock_passwd: false, plain_text_passwd: first }}"));
+    let users = ["daemon2, system: true", "given", "changed"]
+        .map(|name| format!("{{ name: {name}, lock_passwd: false, plain_text_passwd: first }}"));
     lab.describe(&format!("hosts: [a1], cloud_init: {{ users: [{}] }}", users.join(", ")));
     lab.muster("up").success();
-    lab.hosts.run("a1", "usermod -p own changed");
+    lab.hosts.run("a1", "usermod -p own changed; usermod -p own daemon2");
     let down = lab.muster("down --yes").success();
-    assert_says(&down, &["the password of the created user changed"]);
-    assert!(!down.stderr.contains("created user given"), "{down}");
-    assert_eq!(lab.hosts.run("a1", "tail -2 /etc/shadow | cut -d: -f1,2"), "given:*\nchanged:own\n");
+    assert_says(&down, &["the password of the created user daemon2", "the expired accounts changed, given;"]);
+    assert!(!down.stderr.contains("created user changed"), "{down}");
+    assert_eq!(
+        lab.hosts.run("a1", "tail -3 /etc/shadow | cut -d: -f1,2,8"),
+        "daemon2:own:\ngiven:*:2\nchanged:own:2\n"
+    );
 }
 
 #[test]
@@ -202,8 +214,9 @@ fn the_login_account_keeps_the_accepted_key_and_loses_the_others_despite_a_faile
 fn a_leaver_expires_also_with_sudo_from_elsewhere_and_after_the_cluster_was_rebuilt() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1], rollout: false, users: { guest: {} }");
-    for command in ["up", "down --yes", "up --yes"] {
+    for (command, expiry) in [("up", ""), ("down --yes", "2"), ("up --yes", "")] {
         lab.muster(command).success();
+        assert_eq!(lab.hosts.run("a1", "grep ^guest: /etc/shadow | cut -d : -f 8").trim(), expiry, "{command}");
     }
     lab.hosts.run("a1", "echo 'guest ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; sudo -nlU guest /bin/sh");
 

@@ -140,6 +140,11 @@ pub(crate) fn removal(token: &ClientToken, undo: Undo) -> String {
     )
 }
 
+/// The same for this session, whose account does not expire.
+pub(crate) fn removal_by(session: &Session, token: &ClientToken, undo: Undo) -> String {
+    format!("export MUSTER_LOGIN_ACCOUNT={}\n{}", quote(&session.resolved().user), removal(token, undo))
+}
+
 /// Stores the node's address for its agent, which is stopped if that is a new one.
 pub(crate) async fn assign_address(session: &Session, record: &Record, address: IpAddr) -> Result<(), SshError> {
     let has_ipv6 = address.is_ipv6() || session.address().is_none_or(|login| login.is_ipv6());

@@ -68,7 +68,7 @@ impl SshProvider {
         if undo != Undo::Nothing && record.address.is_some() {
             Box::pin(self.keep_key(session, record)).await?;
         }
-        let script = host::removal(&record.token, undo);
+        let script = host::removal_by(session, &record.token, undo);
         let mut output = session.run(&script).await?;
         if output.code == NEEDS_PROGRAM {
             Box::pin(self.owner.programs.deliver(session)).await?;
@@ -76,7 +76,7 @@ impl SshProvider {
         }
         if output.code == HAS_SHARED_FILES {
             let _one = self.shared_files.lock().await;
-            output = session.run(&host::removal(&record.token, Undo::All)).await?;
+            output = session.run(&host::removal_by(session, &record.token, Undo::All)).await?;
         }
         output.text()
     }

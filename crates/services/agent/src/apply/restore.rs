@@ -1,20 +1,25 @@
 //! Undoes the configuration of an existing host that leaves its cluster. The agent must not run.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use muster_api::Origins;
-use muster_cloudinit::{CloudConfig, StepKind, parse_document};
+use muster_api::{Origins, OwnerLogin};
+use muster_cloudinit::{CloudConfig, Grant, StepKind, parse_document};
 use muster_types::NodeName;
 
 use super::journal::Journal;
 use super::removal::{Handover, List, Transition};
-use super::steps::Machine;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
+use super::steps::{Grants, Machine, StepError, StoredDocument, expire, given_by};
 use crate::migrations;
 use crate::node::records::DamagedRecords;
 
+/// The access that the last document of the host has given.
+struct LastDocument(BTreeSet<Grant>);
+
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
-pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, String> {
+/// `login` is the account with which the owner logs in, if that is known.
+pub async fn restore_host(shared: SharedFiles, login: Option<String>) -> Result<Option<Restored>, String> {
     let machine = Machine::new("/".into(), NodeName::new("host").expect("it is a valid name"));
     let state_dir = Path::new("/var/lib/muster");
     migrations::before_leaving(&machine, state_dir).map_err(|error| error.to_string())?;
@@ -41,9 +46,14 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
     undo::Ledger::on(&machine).remember_created_users().map_err(|error| error.one_line())?;
+    let login = login.map_or(OwnerLogin::Unknown, |name| OwnerLogin::Account { name, key: None });
+    let last = LastDocument(given_by(&machine, &steps));
+    let grants = Grants { machine: &machine, path: &folder.join("grants"), document: &last };
+    let leaving = grants.leaving_accounts(&login).map_err(|error| error.one_line())?;
     let has_filter = crate::port_filter::has_settings();
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
+    restored.note(expire_all(&machine, &leaving).await.map_err(|error| error.one_line())?);
     if has_filter {
         // The `undo` of its step has not run if the agent has loaded the filter. A machine that cannot filter has nothing to remove.
         crate::port_filter::unload().ok();
@@ -66,4 +76,28 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
         restored.note(["whatever the commands of the configuration have changed".to_owned()]);
     }
     Ok(Some(restored))
+}
+
+/// Lets the accounts expire, which also ends the keys that their users have added. Returns what remains, for people.
+async fn expire_all(machine: &Machine, users: &[String]) -> Result<Vec<String>, StepError> {
+    for user in users {
+        expire(machine, user).await?;
+    }
+    let mut remaining = undo::Ledger::on(machine).remaining_passwords(users)?;
+    if !users.is_empty() {
+        let names = users.join(", ");
+        remaining.push(format!("the expired accounts {names}; `usermod --expiredate '' NAME` lets one log in again"));
+    }
+    Ok(remaining)
+}
+
+impl StoredDocument for LastDocument {
+    fn given_access(&self) -> BTreeSet<Grant> {
+        self.0.clone()
+    }
+
+    /// No later run could repair the list.
+    fn has_succeeded(&self) -> bool {
+        true
+    }
 }

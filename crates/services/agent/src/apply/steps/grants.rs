@@ -141,6 +141,13 @@ impl Grants<'_> {
         })
     }
 
+    /// The accounts that expire when the host leaves its cluster. It must be asked while they still have their rights.
+    pub(in crate::apply) fn leaving_accounts(&self, login: &OwnerLogin) -> Result<Vec<String>, StepError> {
+        let revocation = Revocation { machine: self.machine, steps: &[], ending: &[], login };
+        let accounts = self.ending(&[])?.into_iter().filter(|grant| grant.kind == GrantKind::Account);
+        Ok(accounts.map(|grant| grant.user).filter(|user| revocation.exemption(user).is_none()).collect())
+    }
+
     pub(in crate::apply) async fn end_password(&self, user: &str) -> Result<(), StepError> {
         revoke_password(self.machine, user).await
     }
@@ -270,7 +277,7 @@ impl Revocation<'_> {
     }
 }
 
-async fn expire(machine: &Machine, user: &str) -> Result<(), StepError> {
+pub(in crate::apply) async fn expire(machine: &Machine, user: &str) -> Result<(), StepError> {
     let _lock = lock(machine).await?;
     let mut accounts = Accounts::load(machine)?;
     let day = accounts.shadow.field(user, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());

@@ -31,6 +31,7 @@ pub(crate) use declared::Declared;
 pub(super) use directory::look_up_accounts;
 pub(crate) use error::StepError;
 pub(super) use files::digest_of;
+pub(super) use grants::expire;
 pub(crate) use grants::{Grants, StoredDocument, given_by, possibly_given};
 pub(super) use kinds::file::append::earlier as earlier_addition;
 pub(super) use kinds::system::power_state::PowerDue;

@@ -4,7 +4,7 @@ use super::change::{Account, Change, Setting, field_key, member_key};
 use super::ledger::Ledger;
 use crate::apply::steps::StepError;
 use crate::apply::steps::account_files::{Table, TableEdit, is_usable};
-use crate::apply::steps::accounts::NO_PASSWORD;
+use crate::apply::steps::accounts::{NO_PASSWORD, SHADOW_EXPIRES};
 
 const GROUP: &str = "/etc/group";
 const GSHADOW: &str = "/etc/gshadow";
@@ -69,13 +69,14 @@ impl Ledger<'_> {
     }
 
     /// Names the created users who can still log in with a password.
-    pub(super) fn remaining_passwords(&self, changes: &[Change]) -> Result<Vec<String>, StepError> {
+    pub(in crate::apply) fn remaining_passwords(&self, expired: &[String]) -> Result<Vec<String>, StepError> {
         let shadow = Table::load(self.machine, SHADOW, 0o600)?;
-        let remaining = changes.iter().filter_map(|change| match change {
-            Change::Created(Account::User(name)) if shadow.bytes(name, HASH).is_some_and(is_usable) => {
+        let can_log_in = |name: &String| !expired.contains(name) && shadow.bytes(name, HASH).is_some_and(is_usable);
+        let remaining = self.created_accounts()?.into_iter().filter_map(|account| match account {
+            Account::User(name) if can_log_in(&name) => {
                 Some(format!("the password of the created user {name}, which still allows log-ins"))
             }
-            _ => None,
+            Account::User(_) | Account::Group(_) => None,
         });
         Ok(remaining.collect())
     }
@@ -119,6 +120,9 @@ impl Ledger<'_> {
                         self.put(Change::Field { file, name, index, value })?;
                     }
                 }
+                // Whether it expires at the end does not depend on how an earlier cluster has left it.
+                TableEdit::Field { name, index: SHADOW_EXPIRES, .. }
+                    if file == SHADOW && self.has_ever_created_user(&name) => {}
                 TableEdit::Field { name, index, old, new } => {
                     let value = Setting::after(self.field(&file, &name, index)?, old, new);
                     self.put(Change::Field { file, name, index, value })?;

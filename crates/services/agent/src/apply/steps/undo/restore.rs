@@ -72,7 +72,6 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
         let _lock = accounts::lock(machine).await?;
         ledger.undo_accounts(&changes)?;
     }
-    restored.note(ledger.remaining_passwords(&changes)?);
     let damaged = ledger.damaged_records();
     let lost = damaged.list().map_err(StepError::read(damaged.folder()))?.len();
     restored.note((lost > 0).then(|| format!("the changes whose records were damaged ({lost})")));
