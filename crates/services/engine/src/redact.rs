@@ -16,10 +16,10 @@ use crate::run::outcome::NodeOutcome;
 
 /// Replaces a secret.
 pub(crate) const MARK: &str = "<secret>";
-/// Shorter values that are derived or published are not replaced, since they may occur by chance.
+/// Shorter values that nodes publish are not replaced, since they may occur by chance.
 pub(crate) const BYTES_MIN: usize = 8;
 /// A shorter secret is replaced only where it is a whole word.
-const IN_WORDS_BYTES_MIN: usize = 4;
+pub(crate) const IN_WORDS_BYTES_MIN: usize = 4;
 
 /// Replaces secrets in texts. Clones share their values.
 #[derive(Debug, Clone, Default)]

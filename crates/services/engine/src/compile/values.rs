@@ -10,7 +10,7 @@ use muster_store::NodeRecord;
 use muster_types::Redacted;
 
 use super::context::{NodeValue, Scope, note_missing};
-use super::render::derived::use_secret;
+use super::render::derived::use_published;
 use super::{OtherAddresses, RecipeSettings};
 
 /// What the owner has recorded about the machine of a node. A new machine starts without any.
@@ -123,5 +123,5 @@ pub(super) fn published(scope: &Scope, role: &str, name: &str) -> Result<Value, 
     if value.is_none() {
         note_missing(&node.name);
     }
-    Ok(use_secret(Value::from(value.unwrap_or_default())))
+    Ok(use_published(value.unwrap_or_default()))
 }

@@ -1,9 +1,11 @@
-//! Tests which files become private because of a secret.
+//! Tests which files become private because of a secret, and which texts logs hide.
 
 use std::collections::BTreeMap;
 
 use muster_cloudinit::{StepKind, parse_document};
+use muster_engine::Redactor;
 use muster_engine::compile::Compiled;
+use muster_pki::Secrets;
 use muster_types::Redacted;
 
 use super::common::{compile_beside, name, rendered};
@@ -89,4 +91,26 @@ fn adopted_nodes_with_readable_files_keep_their_documents() {
         adopted.keep_readable_files(&documents(&nodes));
         assert_eq!(rendered(&adopted, "web-1").hash, rendered(&nodes, "web-1").hash);
     }
+}
+
+#[test]
+fn logs_hide_short_values_that_come_from_a_secret() {
+    let text = r#"
+cluster: shop
+secrets: { db: env:DB }
+groups:
+  web:
+    files:
+      /etc/login: "{{ secrets.db[:3] }} {{ secrets.db | upper }} {{ 'pin=' ~ secrets.db | reverse }} {{ 7000 + 77 }}"
+"#;
+    let mut file = compile_beside(&[], text);
+    let secret = Redacted::new("q7w8z".to_owned());
+    let redactor = Redactor::new(vec![secret.clone()]);
+    file.give_secrets(Secrets::from_iter([("db".to_owned(), secret)]));
+    file.hide_derived_secrets(redactor.clone());
+    rendered(&file, "web-1");
+
+    let mut log = "q7w Q7W8Z z8w7q 7077 web-1".to_owned();
+    redactor.clean(&mut log);
+    assert_eq!(log, "<secret> <secret> <secret> 7077 web-1");
 }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use regex::Regex;
 
 use crate::compile::context::noting;
-use crate::redact::{BYTES_MIN, MARK, Redactor};
+use crate::redact::{BYTES_MIN, IN_WORDS_BYTES_MIN, MARK, Redactor};
 
 /// What ends a word in addresses and in files of settings.
 const SEPARATORS: &str = "\"'=,;:@&?()[]{}<>";
@@ -42,6 +42,8 @@ static OTHER_AUTHORITY: LazyLock<String> = LazyLock::new(|| other_key(SecretForm
 thread_local! {
     /// Whether the rendering on this thread gets other values in place of secrets.
     static IS_PROBE: Cell<bool> = const { Cell::new(false) };
+    /// Whether it keeps the short values that nodes have published all the same.
+    static KEEPS_SHORT_PUBLISHED: Cell<bool> = const { Cell::new(false) };
     /// How often the renderings on this thread have asked for secrets.
     static USES: Cell<u64> = const { Cell::new(0) };
 }
@@ -65,6 +67,15 @@ pub(in crate::compile) fn use_secret(value: Value) -> Value {
     }
     let names = value.try_iter().into_iter().flatten();
     Value::from_pairs(names.map(|name| (name.to_string(), use_secret(value.get_item(&name).unwrap_or_default()))))
+}
+
+/// The same for a value that a node has published. Logs show the short ones, which are numbers and states.
+pub(in crate::compile) fn use_published(value: &str) -> Value {
+    if KEEPS_SHORT_PUBLISHED.get() && value.len() < BYTES_MIN {
+        recording::start();
+        return Value::from(value);
+    }
+    use_secret(Value::from(value))
 }
 
 /// Runs a rendering, and also returns whether it has asked for a secret.
@@ -119,7 +130,7 @@ impl DerivedSecrets {
         is_public: impl Fn(&str) -> bool,
         render_again: impl FnOnce(),
     ) {
-        inserted.retain(|text| text.len() >= BYTES_MIN && self.examined.lock().insert(text.clone()));
+        inserted.retain(|text| self.examined.lock().insert(text.clone()));
         let mut suspects = BTreeSet::new();
         for text in inserted.iter().map(|text| self.redactor.cleaned(text)) {
             let decoded = decoded(&text).map(|text| self.redactor.cleaned(&text));
@@ -131,7 +142,9 @@ impl DerivedSecrets {
         }
 
         IS_PROBE.set(true);
+        KEEPS_SHORT_PUBLISHED.set(true);
         let ((), mut others) = recording::record(render_again);
+        KEEPS_SHORT_PUBLISHED.set(false);
         IS_PROBE.set(false);
         others.extend(others.iter().filter_map(|text| decoded(text)).collect::<Vec<_>>());
         suspects.retain(|part| !others.iter().any(|other| other.contains(part.as_str())));
@@ -153,9 +166,9 @@ fn parts(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     for line in PUBLIC.split(text).map(str::trim).filter(|line| !line.starts_with("-----")) {
         parts.push(line);
-        parts.extend(line.split(is_separator).filter(|word| !is_name(word)));
+        parts.extend(line.split(is_separator).filter(|word| word.len() >= IN_WORDS_BYTES_MIN && !is_name(word)));
     }
-    parts.retain(|part| part.len() >= BYTES_MIN);
+    parts.retain(|part| part.len() >= BYTES_MIN || part.contains(char::is_alphanumeric));
     parts
 }
 
