@@ -20,6 +20,7 @@ scenarios! {
     other_accounts_of_a_node_get_no_secret,
     mistakes_that_compile_are_refused_before_a_cluster_exists,
     a_rollback_asks_before_a_private_file_becomes_readable,
+    a_version_of_an_earlier_release_keeps_its_defaults_until_up_has_succeeded,
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadOptio
             if context.choosing.announcement.is_some() && context.is_implied(None, &name) {
                 context.reporter.notice(&format!("File: {}", file.display()));
             }
-            return context.compile_again(&record, &file);
+            return context.compile_as_next(&record, &file);
         }
     }
     let compiled = context.compile_for_cluster(file, reading).await?;
@@ -104,7 +104,7 @@ pub async fn open_to_compare(
 ) -> Result<ClusterFile, Failure> {
     let record = record(context, cluster.or(file.and_then(Path::to_str))).await?;
     let file = file.map(Path::to_owned).or_else(|| checkout::find(&record, context));
-    let compiled = file.map(|file| context.compile_again(&record, &file)).transpose()?;
+    let compiled = file.map(|file| context.compile_as_next(&record, &file)).transpose()?;
     Box::pin(open_with(context, &record, compiled)).await
 }
 

@@ -131,8 +131,13 @@ impl Context {
         self.reporter.diagnostics(&compiled.harmless_warnings(), &compiled.sources);
     }
 
-    /// Reads the file that a cluster was created from again, with the same options as then.
+    /// Reads the file that a cluster was created from again, with the same options and defaults as then.
     pub(crate) fn compile_again(&self, record: &ClusterRecord, file: &Path) -> Result<Compiled, Failure> {
+        self.compile_again_with(record, file, Retained::default(), kept_defaults::in_use(&record.name, self)?)
+    }
+
+    /// The same with the defaults that the next `up` gives it.
+    pub(super) fn compile_as_next(&self, record: &ClusterRecord, file: &Path) -> Result<Compiled, Failure> {
         self.compile_again_with(record, file, Retained::default(), kept_defaults::of_cluster(&record.name, self)?)
     }
 

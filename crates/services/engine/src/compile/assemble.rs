@@ -95,7 +95,7 @@ fn assemble(
     diagnostics.extend(sandbox_copy::check_name(&spec, options));
     name_new_hosts(&mut spec, &inventories.hosts);
     override_spec(&mut spec, options.name, retained);
-    let open_groups = OpenGroups::take_from(&mut spec);
+    let open_groups = OpenGroups::take_from(&mut spec, kept);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     diagnostics.extend(Notify::check(&spec));
     diagnostics.extend(BackupSection::check(&spec));

@@ -21,6 +21,18 @@ pub(crate) const FIXED_ADDRESS: &str = "vpn.fixed_address";
 /// The key with the value `false` in a version whose nodes have no port filter. The next file does not keep it, so its plan asks.
 pub(crate) const PORT_FILTER: &str = "port_filter";
 
+/// The key with the value `false` in a version whose `baseline` has left the internal ports of recipes open.
+pub(super) const CLOSE_INTERNAL_PORTS: &str = "baseline/close_internal_ports";
+
+/// The unsafe values that only a stored version keeps, so that a repair shuts nobody out. Neither the next file of the cluster nor
+/// the nodes get these keys.
+pub(super) const UNTIL_NEXT_FILE: [(&str, &str); 4] = [
+    (PORT_FILTER, "false"),
+    (CLOSE_INTERNAL_PORTS, "false"),
+    ("cqueue/master/needs_token", "false"),
+    ("cqueue/worker/task_user", "root"),
+];
+
 /// The kept values, ready to be merged with the variables of a file.
 #[derive(Default)]
 pub(super) struct KeptValues(BTreeMap<String, Tree>);
@@ -90,10 +102,12 @@ impl KeptInGroup {
 
     /// The part of a document that stores the values on a node, from where `adopt` and backups of data take them.
     pub(super) fn document_part(&self, span: Span) -> Option<Tree> {
-        if self.unnamed.is_empty() {
+        let mut lasting = self.unnamed.clone();
+        end_with_version(&mut lasting);
+        if lasting.is_empty() {
             return None;
         }
-        let content = serde_json::to_string_pretty(&self.unnamed).expect("all keys are strings") + "\n";
+        let content = serde_json::to_string_pretty(&lasting).expect("all keys are strings") + "\n";
         let keys = [("path", KEPT_DEFAULTS_FILE), ("content", content.as_str()), ("permissions", "0600")];
         let file = Tree::map(keys.map(|(key, value)| (key, Tree::text(value, span))), span);
         Some(Tree::map([("write_files", Tree::seq(vec![file], span))], span))
@@ -133,8 +147,16 @@ pub(super) fn remaining<'a>(
     if let Some(value) = kept.get(FIXED_ADDRESS).filter(|_| may_lack_fixed_address(spec)) {
         remaining.insert(FIXED_ADDRESS.to_owned(), value.clone());
     }
-    remaining.extend(kept.get(PORT_FILTER).map(|value| (PORT_FILTER.to_owned(), value.clone())));
+    for key in [PORT_FILTER, CLOSE_INTERNAL_PORTS] {
+        remaining.extend(kept.get(key).map(|value| (key.to_owned(), value.clone())));
+    }
     remaining
+}
+
+pub(super) fn end_with_version(values: &mut KeptDefaults) {
+    for (key, _) in UNTIL_NEXT_FILE {
+        values.remove(key);
+    }
 }
 
 /// The values that a node's document has stored.

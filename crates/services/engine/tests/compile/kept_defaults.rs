@@ -103,6 +103,35 @@ fn the_shortest_file_has_the_safe_defaults() {
 }
 
 #[test]
+fn a_stored_version_shuts_nobody_out_but_its_next_file_is_safe() {
+    let checkout = Checkout::new();
+    let text = "cluster: lab
+groups:
+  master: { recipe: [baseline, cqueue/master], image: debian-12 }
+  worker: { recipe: cqueue/worker, image: debian-12 }
+";
+    let openings = |text: &str, kept: &KeptDefaults| {
+        let file = checkout.compile(text, kept);
+        let (master, worker) = (document(&file, "master-1"), document(&file, "worker-1"));
+        assert_eq!((kept_in_document(&master), kept_in_document(&worker)), (values(&[]), values(&[])));
+        let opens_redis = master.lines().any(|line| line.contains("dport") && line.contains("6379"));
+        [opens_redis, master.contains("--cqueue-anyone"), worker.contains("worker --user root")]
+    };
+    let stored = |text: &str| FormerDefaults::read(&checkout.source(text), &[]).of_stored_version();
+
+    let mut kept = stored(text);
+    assert_eq!(openings(text, &kept), [true, true, true]);
+    assert_eq!(openings(text, &checkout.compile(text, &kept).kept_defaults), [true, true, true]);
+    for line in ["edition: 2027", "vars: { close_internal_ports: true }"] {
+        let closed = format!("{line}\n{text}");
+        assert_eq!(openings(&closed, &stored(&closed)), [false, true, true], "{line}");
+    }
+
+    FormerDefaults::end_with_version(&mut kept);
+    assert_eq!(openings(text, &kept), [false, false, false]);
+}
+
+#[test]
 fn only_a_file_without_the_edition_had_other_defaults() {
     let checkout = Checkout::new();
     assert_eq!(checkout.former(SLURM), of_slurm());

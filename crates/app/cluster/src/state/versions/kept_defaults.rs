@@ -7,8 +7,15 @@ use muster_types::ClusterName;
 use super::current;
 use crate::context::Context;
 
-/// The values with which the next file of a cluster is read: those of its current version, and of an unfinished restore.
+/// The values with which `up` reads the next file of a cluster.
 pub(crate) fn of_cluster(cluster: &ClusterName, context: &Context) -> Result<KeptDefaults, Failure> {
+    let mut kept = in_use(cluster, context)?;
+    FormerDefaults::end_with_version(&mut kept);
+    Ok(kept)
+}
+
+/// The values of the current version, and of an unfinished restore.
+pub(crate) fn in_use(cluster: &ClusterName, context: &Context) -> Result<KeptDefaults, Failure> {
     if !context.has_state() {
         return Ok(KeptDefaults::new());
     }
@@ -16,7 +23,6 @@ pub(crate) fn of_cluster(cluster: &ClusterName, context: &Context) -> Result<Kep
     let documents = context.documents_of(cluster);
     let current = current::read(&documents)?;
     let mut kept = current.map(|current| current.bundle.kept_defaults()).transpose()?.unwrap_or_default();
-    FormerDefaults::end_with_version(&mut kept);
     kept.extend(muster_engine::backups::restored_defaults(&documents)?);
     Ok(kept)
 }

@@ -7,7 +7,7 @@ use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::outcome::{AppliedVersion, VersionResult};
-use muster_engine::compile::Compiled;
+use muster_engine::compile::{Compiled, FormerDefaults};
 use muster_engine::missed::Backlog;
 use muster_engine::{Engine, Exit, Extent, NodeOutcome, Outcome, Prepared};
 use muster_plan::Verb;
@@ -108,7 +108,9 @@ impl VersionPlan {
         let number = target.version.number;
         let irreversible = prepared.irreversible_nodes();
 
-        self.history.add(&target.bundle, |index| {
+        let with_former =
+            self.with_former_defaults(target).filter(|_| prepared.reverts_on_failure() || prepared.is_refused());
+        self.history.add(with_former.as_ref().unwrap_or(&target.bundle), |index| {
             let mut nodes = BTreeMap::new();
             for action in prepared.actions().iter().filter(|action| !action.extra) {
                 let record = records.get(&action.node);
@@ -142,6 +144,19 @@ impl VersionPlan {
         })
     }
 
+    /// An unchanged file gets the safe defaults after an upgrade. Its version keeps the former ones until the rollout has ended.
+    fn with_former_defaults(&self, target: &Target) -> Option<Bundle> {
+        let number = target.version.number;
+        let stored = (number == self.history.index.current).then(|| self.history.bundle(number))?.ok()?;
+        let Bundle { kept_defaults, has_private_files, .. } = stored;
+        let mut lasting = kept_defaults.clone();
+        if let Some(values) = &mut lasting {
+            FormerDefaults::end_with_version(values);
+        }
+        let differs = lasting != kept_defaults || has_private_files != target.bundle.has_private_files;
+        differs.then(|| Bundle { kept_defaults, has_private_files, ..target.bundle.clone() })
+    }
+
     /// Records which version the cluster and its nodes have after the engine's run. The caller still holds the lease.
     pub(crate) fn after_nodes(
         &self,
@@ -156,8 +171,9 @@ impl VersionPlan {
         let number = target.version.number;
         let done = finished_nodes(outcome);
 
+        let is_applied = outcome.rollout.is_none() && !is_refused;
         let change = |index: &mut Index| {
-            if outcome.rollout.is_none() && !is_refused {
+            if is_applied {
                 index.current = number;
             }
             let mut earlier = std::mem::take(&mut index.nodes);
@@ -181,6 +197,9 @@ impl VersionPlan {
                 }
             }
         };
+        if is_applied && self.with_former_defaults(target).is_some() {
+            return self.history.add(&target.bundle, change);
+        }
         self.history.update(change).map(drop)
     }
 

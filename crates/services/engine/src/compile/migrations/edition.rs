@@ -1,5 +1,7 @@
 //! Finds the defaults that versions up to 0.5 gave to a file without `edition: 2027`, where they are unsafe to change.
 
+use std::collections::BTreeSet;
+
 use muster_doc::{SourceMap, Spanned, Tree};
 use muster_spec::{ClusterSpec, Context};
 
@@ -7,8 +9,8 @@ use super::stored_file;
 use crate::compile::Source;
 use crate::compile::assemble::SECTIONS;
 use crate::compile::kept_defaults::{
-    FIXED_ADDRESS, KeptDefaults, KeptInGroup, PORT_FILTER, UsedRole, file_in_document, may_lack_fixed_address,
-    vars_of_group,
+    CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, KeptDefaults, KeptInGroup, PORT_FILTER, UNTIL_NEXT_FILE, UsedRole,
+    end_with_version, file_in_document, may_lack_fixed_address, vars_of_group,
 };
 use crate::compile::load::{Loader, with_inventories};
 
@@ -24,6 +26,8 @@ const BUILT_IN: [(&str, &str); 4] =
 pub struct FormerDefaults {
     has_edition: bool,
     values: KeptDefaults,
+    /// The built-in recipes that the file uses. `None` if they are not known.
+    recipes: Option<BTreeSet<String>>,
 }
 
 impl FormerDefaults {
@@ -69,12 +73,14 @@ impl FormerDefaults {
         if may_lack_fixed_address(spec) {
             values.insert(FIXED_ADDRESS.to_owned(), "false".to_owned());
         }
-        Self { has_edition: has_edition(tree), values }
+        let recipes = loader.loaded().map(|recipe| recipe.name.clone()).filter(|name| loader.is_built_in(name));
+        Self { has_edition: has_edition(tree), values, recipes: Some(recipes.collect()) }
     }
 
     fn all(has_edition: bool) -> Self {
         let entries = BUILT_IN.into_iter().chain([(FIXED_ADDRESS, "false")]);
-        Self { has_edition, values: entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect() }
+        let values = entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Self { has_edition, values, recipes: None }
     }
 
     /// The values of a cluster to which such a version has applied this very file.
@@ -82,16 +88,26 @@ impl FormerDefaults {
         if self.has_edition { KeptDefaults::new() } else { self.values }
     }
 
-    /// The same for the stored version of that file. Repairs use it, and must not close a port that no plan has named.
+    /// The same for the stored version of that file. Repairs use it, and must not end any access that no plan has named.
     pub fn of_stored_version(self) -> KeptDefaults {
-        let mut values = self.of_applied_file();
-        values.insert(PORT_FILTER.to_owned(), "false".to_owned());
+        let uses = |key: &str| {
+            let recipe = key.split('/').next().unwrap_or(key);
+            self.recipes.as_ref().is_none_or(|recipes| recipes.contains(recipe))
+        };
+        let was_default = |key: &str| match key {
+            PORT_FILTER => true,
+            CLOSE_INTERNAL_PORTS => !self.has_edition && uses(key),
+            _ => uses(key),
+        };
+        let unsafe_values = UNTIL_NEXT_FILE.into_iter().filter(|(key, _)| was_default(key));
+        let mut values: KeptDefaults = unsafe_values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        values.extend(self.of_applied_file());
         values
     }
 
     /// Removes the values that only a stored version has, and that the next file of a cluster does not get.
     pub fn end_with_version(values: &mut KeptDefaults) {
-        values.remove(PORT_FILTER);
+        end_with_version(values);
     }
 
     /// The values of nodes with these documents. The file may have got or lost the edition since they were applied.

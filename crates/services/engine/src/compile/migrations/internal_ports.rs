@@ -12,7 +12,7 @@ use muster_types::GroupName;
 
 use crate::compile::from_recipe::list::vars_of;
 use crate::compile::group::Group;
-use crate::compile::kept_defaults::vars_of_group;
+use crate::compile::kept_defaults::{CLOSE_INTERNAL_PORTS, KeptDefaults, vars_of_group};
 
 const RECIPE: &str = "baseline";
 const VARIABLE: &str = "close_internal_ports";
@@ -22,10 +22,14 @@ pub(in crate::compile) struct OpenGroups(BTreeSet<GroupName>);
 
 impl OpenGroups {
     /// Removes the variable from the file, since no recipe declares it.
-    pub(in crate::compile) fn take_from(spec: &mut ClusterSpec) -> Self {
-        let is_false =
-            |vars: &Tree| vars_of(RECIPE, vars).get(VARIABLE).is_some_and(|it| !to_plain_value(it).is_true());
-        let is_open = |group: &&GroupSpec| vars_of_group(spec, group).iter().all(is_false);
+    pub(in crate::compile) fn take_from(spec: &mut ClusterSpec, kept: &KeptDefaults) -> Self {
+        let is_open = |group: &&GroupSpec| {
+            let has_recipe = group.recipes.iter().any(|reference| reference.value.name == RECIPE);
+            let is_open_by_default = has_recipe && kept.contains_key(CLOSE_INTERNAL_PORTS);
+            vars_of_group(spec, group).iter().all(|vars| {
+                vars_of(RECIPE, vars).get(VARIABLE).map_or(is_open_by_default, |it| !to_plain_value(it).is_true())
+            })
+        };
         let open = spec.groups.iter().filter(is_open).map(|group| group.name.clone()).collect();
 
         remove_variable(&mut spec.vars);
