@@ -12,7 +12,7 @@ export XDG_STATE_HOME="$work/state" BMC_PASSWORD=rack-test
 muster image build --file "$here/cluster.yaml"
 # shellcheck disable=SC2016 # the inner shell expands them
 python3 "$here/rack.py" "$work/rack" --router --machine bios,memory=2048 --machine uefi,memory=2048 "$@" -- sh -c '
-    muster up "$0" --profile emulated && muster exec head-1 -- srun hostname
+    muster up "$0" --yes --profile emulated && muster exec head-1 -- srun hostname
     result=$?
     if [ -t 0 ]; then
         echo "Try \`muster status\`, or \`$1 \$RACK --do cut-power\` and \`restore-power\`. \`exit\` ends the rehearsal."

@@ -54,6 +54,16 @@ fn a_plan_names_disks_and_running_machines_and_touches_none() {
     assert_says(&refused, "--yes");
     assert_eq!(owner.rack.events(1), [""; 0]);
     assert_eq!(owner.rack.order("power 2"), "on");
+
+    // With its machines off, only the enrolment by MAC address asks.
+    let question = "only its MAC address identifies it";
+    owner.rack.order("off 2");
+    assert_says(&owner.muster("up").exits(64), question);
+    let settings = "subnet: 10.93.0.0/16, verify_console: true";
+    let groups = "groups: { db: { hosts: { inventory: rack.csv } } }";
+    owner.sandbox.write("cluster.yaml", &format!("{HEAD}, {settings} }}\n{groups}"));
+    let verified = owner.muster("plan").success();
+    assert!(!verified.to_string().contains(question), "{verified}");
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn a_node_keeps_its_data_with_a_new_card_and_after_a_lost_state() {
         assert_eq!(owner.on("db-1", "cat /srv/file").success().stdout, "kept\n");
         owner.muster("plan --detailed-exitcode").success();
     };
-    owner.muster("up").success();
+    owner.muster("up --yes").success();
     owner.on("db-1", "echo kept >/srv/file; sync").success();
 
     // The power is cut during the trial of a wrong gateway.

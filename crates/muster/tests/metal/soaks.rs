@@ -47,8 +47,8 @@ fn slurm_runs_on_a_diskless_node_and_again_after_a_power_cut() {
     let machines = "--router --machine bios,memory=2048,etag --machine uefi,memory=2048,clock=2010-01-01,stays-off";
     let owner = with_file(&file, machines);
     let data = [owner.data_disk(1), owner.data_disk(2)];
-    let up = owner.muster("up --profile emulated").success();
-    assert!(!up.stderr.contains("only its MAC address"), "{up}");
+    let up = owner.muster("up --yes --profile emulated").success();
+    assert!(!up.stderr.contains("only its MAC address was checked"), "{up}");
     figure("up_s", up.elapsed.as_secs());
     assert_eq!(owner.on("head-1", "srun hostname").success().stdout, "compute-1\n");
     let key =
@@ -133,7 +133,7 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
         &file(""),
         "--site-dhcp --site-setting dhcp-host=52:54:00:93:00:01,10.93.2.1 --machine bios,tpm,memory=2048",
     );
-    figure("first_boot_s", owner.muster("up").success().elapsed.as_secs());
+    figure("first_boot_s", owner.muster("up --yes").success().elapsed.as_secs());
     let has_firmware = || owner.on("web-1", "test -e /run/muster-metal/lower/lib/firmware/ath9k_htc").code == 0;
     owner.sandbox.write("cluster.yaml", &changed);
     assert_says(&owner.muster("up --yes").success(), "it gets a new image");
@@ -195,7 +195,7 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
         assert_says(&found, expected);
     }
     wait_for("the power to be off", LONGEST, || (owner.rack.order("power 1") == "off").then_some(()));
-    assert_says(&owner.muster("up").success(), "neither a TPM nor UEFI variables");
+    assert_says(&owner.muster("up --yes").success(), "neither a TPM nor UEFI variables");
     owner.rack.order("reset 1");
     wait_for("the remedy", LONGEST, || {
         owner.muster("status").stdout.contains("booted without its identity").then_some(())

@@ -121,6 +121,16 @@ fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     let audit = String::from_utf8_lossy(&audit.stdout);
     assert!(audit.contains("ssh-ed25519") && !audit.contains("[fail]"), "{audit}");
 
+    // A declared port 22 is open in spite of `admin_from`.
+    site.describe("admin_from: [0.0.0.0/0]");
+    let file = fs_err::read_to_string(site.sandbox.work().join("cluster.yaml")).unwrap();
+    site.sandbox.write("cluster.yaml", &file.replace("ports: [8081]", "ports: [22, 8081]"));
+    let plan = site.muster("plan --json").success().json();
+    let mut entries = plan["changes"].as_array().unwrap().iter();
+    let entry = entries.find(|entry| entry["reason"].to_string().contains("in spite of `admin_from`"));
+    assert_eq!(entry.map(|entry| &entry["risk"]["opens_access"]), Some(&true.into()), "{plan}");
+    site.describe("");
+
     site.machines.run("n-1", "nft insert rule inet muster_baseline input accept");
     assert_says(&site.muster("status --json"), &["the rules of the firewall were changed"]);
     site.muster("up").success();

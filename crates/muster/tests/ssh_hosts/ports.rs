@@ -75,10 +75,13 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     lab.hosts.run("a1", SERVERS);
     assert_eq!(open_to(&lab, "a3"), ALL);
 
+    describe(&lab, "", "recipe: swarm/manager", "");
+    assert_says(&lab.muster("up").exits(64), &["forges the address of a node reaches port 4789", "by VXLAN"]);
+
     // The port is in use, so the plan asks.
-    lab.recipe("app", "without_login: [{ port: [7001, 7003], what: all rows }]", &[]);
+    lab.recipe("app", "without_login: [{ port: [7001, 7003], what: all rows, forgeable: true }]", &[]);
     describe(&lab, "", "recipe: app", "");
-    assert_says(&lab.muster("up").exits(64), &["machines outside the cluster lose access to port 7001"]);
+    assert_says(&lab.muster("up").exits(64), &["machines outside the cluster lose access to port 7001", "forges"]);
     lab.muster("up --yes").success();
     assert_eq!(open_to(&lab, "a2"), "other");
     assert_eq!(open_to(&lab, "a1"), "other tcp udp ipv6");
@@ -90,10 +93,9 @@ fn a_port_without_a_login_admits_only_the_cluster() {
     lab.muster("up").success();
     assert_eq!(open_to(&lab, "a2"), ALL);
     describe(&lab, "{ port: 7001, from: 'fd00::2/127' }", "recipe: app", "");
-    assert_says(
-        &lab.muster("plan").success(),
-        &["new access to port 7001 from fd00::2/127", "@app port 7001: all rows"],
-    );
+    let plan = lab.muster("plan").success();
+    assert_says(&plan, &["new access to port 7001 from fd00::2/127", "@app port 7001: all rows"]);
+    assert!(!plan.to_string().contains("forges"), "{plan}");
     lab.muster("up --yes").success();
     assert_eq!(open_to(&lab, "a2"), "other ipv6");
 
