@@ -1,6 +1,6 @@
 //! Properties of the rules for lines, which the tests and the fuzzer check.
 
-use muster_cloudinit::{LineRule, StepKind, parse_document};
+use muster_cloudinit::{LineFile, LineRule, LineUndo, StepKind, parse_document};
 
 /// Each rule with a text before and after it.
 pub(crate) const CASES: [(&str, &str, &str); 18] = [
@@ -25,19 +25,29 @@ pub(crate) const CASES: [(&str, &str, &str); 18] = [
 ];
 
 pub(crate) fn rule(text: &str) -> LineRule {
-    let document = format!("muster: {{ reload: [{{ kind: lines, name: /etc/ssh/sshd_config, lines: [{text}] }}] }}");
-    let steps = parse_document(&document).expect("the rule is valid").steps;
+    rules("/etc/ssh/sshd_config", text).remove(0)
+}
+
+/// `items` is a list in YAML, without its brackets.
+pub(crate) fn rules(path: &str, items: &str) -> Vec<LineRule> {
+    let document = format!("muster: {{ reload: [{{ kind: lines, name: {path}, lines: [{items}] }}] }}");
+    let steps = parse_document(&document).expect("the rules are valid").steps;
     let StepKind::Lines(lines) = &steps[0].kind else { panic!("{steps:?}") };
-    lines.rules[0].clone()
+    lines.rules.clone()
 }
 
 /// A repeated rule changes nothing, and its undo restores every byte. Returns false if the rule refuses the text.
 pub(crate) fn check_rule(rule: &LineRule, text: &[u8]) -> bool {
-    let Ok(change) = rule.apply(text, None, &[]) else { return false };
+    let rules = std::slice::from_ref(rule);
+    let mut file = LineFile::new(text);
+    let Ok(changes) = file.apply(rules, &[None]) else { return false };
     let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
-    let again = rule.apply(&change.content, None, &[]).expect("the rule accepts its own result");
-    assert_eq!(shown(&again.content), shown(&change.content), "{rule:?} is repeated on {}", shown(text));
-    let undone = change.history.undone(&change.content).expect("nobody has edited the line");
-    assert_eq!(shown(&undone), shown(text), "{rule:?} is undone");
+    let mut again = LineFile::new(&file.content());
+    again.apply(rules, &[None]).expect("the rule accepts its own result");
+    assert_eq!(shown(&again.content()), shown(&file.content()), "{rule:?} is repeated on {}", shown(text));
+
+    let expected = if file.content() == text { LineUndo::ChangesNothing } else { LineUndo::ChangesFile };
+    assert_eq!(changes[0].history.undo(&mut file), expected, "{rule:?} on {}", shown(text));
+    assert_eq!(shown(&file.content()), shown(text), "{rule:?} is undone");
     true
 }

@@ -1,6 +1,6 @@
 //! Predicts what a document would do on this node, with the code that applies it. Changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -96,8 +96,8 @@ impl Shared {
             preview.notices.extend(forecast.notices);
             // A repair that fails on one node must not keep other nodes from their changes.
             if done.is_none()
-                && !preview.removals.iter().any(|removal| may_make_room(removal, step))
                 && let Some(error) = steps::refusal(forecast.obstacles, step, &running)
+                && !may_make_room(&preview.removals, step)
             {
                 let message = format!("{}: {}", step.id, chain(&error));
                 let is_mount_in_use = matches!(error, steps::StepError::MountInUse { .. });
@@ -143,20 +143,18 @@ fn note_deletion(preview: &mut Preview, path: &str, is_present: bool) {
     preview.removals.extend(is_present.then_some(deletion));
 }
 
-/// Whether a removal, which comes first, may remove what is in the way of a file or mount.
-fn may_make_room(removal: &Removal, step: &Step) -> bool {
-    match (&step.kind, &removal.path) {
+/// Whether one of the removals, which come first, may remove what is in the way of a file or mount.
+fn may_make_room(removals: &[Removal], step: &Step) -> bool {
+    let effects = step.effects();
+    let places: BTreeSet<&str> = effects.iter().filter_map(|effect| effect.item.place()).collect();
+    removals.iter().any(|removal| match (&step.kind, &removal.path) {
         (StepKind::File(_) | StepKind::Mount(_), None) => removal.interrupts_work,
         (StepKind::Repository(_), Some(path)) => path.starts_with("/etc/apt/"),
-        (_, Some(path)) => step
-            .effects()
-            .iter()
-            .filter_map(|effect| effect.item.place())
-            .any(|own| Path::new(path).starts_with(own) || Path::new(own).starts_with(path)),
-        (_, None) => {
-            step.effects().iter().filter_map(|effect| effect.item.place()).any(|own| removal.item.ends_with(own))
+        (_, Some(path)) => {
+            places.iter().any(|own| Path::new(path).starts_with(own) || Path::new(own).starts_with(path))
         }
-    }
+        (_, None) => places.iter().any(|own| removal.item.ends_with(own)),
+    })
 }
 
 fn overwrites(before: &Step, step: &Step) -> bool {

@@ -1,17 +1,17 @@
 //! Applies one rule to the lines of a file, and takes that back. Pure. Nodes store these types, so later versions must be
 //! able to read them.
 
+use std::ops::Range;
+
 use muster_types::Redacted;
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
+use super::line_file::{Line, LineFile, Scope, are_equal, bare, header};
 use crate::fingerprint::Fingerprint;
 
 /// How many of its earlier texts a rule recognises.
 const WRITTEN_MAX: usize = 4;
-
-/// With its line break. Files have any encoding that contains ASCII.
-type Line = Vec<u8>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineRule {
@@ -62,7 +62,6 @@ struct Original {
 }
 
 pub struct LineChange {
-    pub content: Vec<u8>,
     pub removed: Vec<Line>,
     pub added: Vec<Line>,
     pub history: LineHistory,
@@ -76,6 +75,17 @@ pub enum Ambiguous {
     TwoLines { selector: String, first: usize, second: usize },
     #[error("the text at line {0} was changed by hand, and its end is unclear; delete it there")]
     Remainder(usize),
+    #[error("item {0} of `lines` also matches the line of a later item")]
+    LaterLine(usize),
+}
+
+/// What taking a rule back would do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineUndo {
+    ChangesFile,
+    ChangesNothing,
+    /// Somebody has edited the line, so it stays.
+    Edited,
 }
 
 impl LineRule {
@@ -101,87 +111,94 @@ impl LineRule {
         }
     }
 
-    /// A new line is put before the lines of the `later` rules, so that an edit keeps their order.
-    pub fn apply(&self, content: &[u8], known: Option<&LineHistory>, later: &[Self]) -> Result<LineChange, Ambiguous> {
-        let mut lines = split(content);
-        let mut found = self.matches(&lines, known);
+    /// `next` finds the line before which a new one belongs.
+    pub(super) fn apply(
+        &self,
+        file: &mut LineFile,
+        known: Option<&LineHistory>,
+        next: impl FnOnce(&LineFile, &Scope) -> Option<usize>,
+    ) -> Result<LineChange, Ambiguous> {
+        let scope = self.scope(file);
+        let mut found = self.matches(file, &scope, known);
         if !self.is_absent {
-            found = self.choose(&lines, found)?;
+            found = self.choose(file, found)?;
         }
         if let Some(known) = known.filter(|_| found.is_empty()) {
-            found = self.edited_block(&lines, known)?;
+            found = self.edited_block(file, &scope, known)?;
         }
-        let removed: Vec<Line> = found.iter().map(|at| lines[*at].clone()).collect();
-        let mut history = known.cloned().unwrap_or_else(|| LineHistory::new(self, &lines, &found));
+        let removed: Vec<Line> = found.iter().map(|at| file.lines()[*at].clone()).collect();
+        let mut history = known.cloned().unwrap_or_else(|| LineHistory::new(self, file, &found));
         history.rule = self.clone();
         let is_known = removed.iter().all(|line| history.knows(line));
 
         let mut added = Vec::new();
         if self.is_absent {
-            let stays = |(at, line): (usize, Line)| found.binary_search(&at).is_err().then_some(line);
-            lines = lines.into_iter().enumerate().filter_map(stays).collect();
+            for run in found.chunk_by(|at, following| at + 1 == *following).rev() {
+                file.splice(run[0]..run[0] + run.len(), Vec::new());
+            }
         } else {
-            added = self.new_lines(&lines, removed.first());
+            added = self.new_lines(file, removed.first());
             match found.first() {
                 Some(_) if are_equal(&removed, &added) => added.clone_from(&removed),
-                Some(&at) => drop(lines.splice(at..at + found.len(), added.clone())),
-                None => self.insert(&mut lines, &added, later, &mut history),
+                Some(&at) => file.splice(at..at + found.len(), added.clone()),
+                None => {
+                    let is_condition = self.text().is_none_or(|text| text.to_lowercase().starts_with("match "));
+                    match next(file, &scope).filter(|_| !is_condition) {
+                        Some(at) => file.splice(at..at, added.clone()),
+                        None => self.append(file, &scope, &added, &mut history),
+                    }
+                }
             }
             history.written.retain(|text| *text != added);
             history.written.insert(0, added.clone());
             history.written.truncate(WRITTEN_MAX);
         }
-        Ok(LineChange {
-            content: lines.concat(),
-            overwrites_edit: !is_known && removed != added,
-            removed,
-            added,
-            history,
-        })
+        Ok(LineChange { overwrites_edit: !is_known && removed != added, removed, added, history })
     }
 
-    /// The positions of the lines that count, with the header of the section.
-    fn scope(&self, lines: &[Line]) -> Vec<usize> {
-        let before = self.before.as_deref().and_then(|text| Regex::new(text).ok());
-        let own = self.text();
-        let mut is_inside = self.section.is_none();
-        let mut scope = Vec::new();
-        for (at, line) in lines.iter().enumerate() {
-            if let Some((wanted, name)) = self.section.as_ref().zip(header(line)) {
-                is_inside = name == wanted.as_bytes();
-            } else if is_inside
-                && before.as_ref().is_some_and(|before| before.is_match(bare(line)))
-                && !own.iter().flat_map(|text| text.lines()).any(|own| own.as_bytes() == bare(line))
-            {
-                break;
-            }
-            scope.extend(is_inside.then_some(at));
+    /// The lines that count, with the header of the section.
+    fn scope(&self, file: &LineFile) -> Scope {
+        let mut scope = file.section(self.section.as_deref());
+        let Some(before) = &self.before else { return scope };
+
+        let own = self.text().unwrap_or_default();
+        let ends_scope = |line: &Line| {
+            (self.section.is_none() || header(line).is_none()) && own.lines().all(|own| own.as_bytes() != bare(line))
+        };
+        if let Some(at) = file.first_match(before, &scope, ends_scope) {
+            scope.end_before(at);
         }
         scope
     }
 
     /// A line that the rule has written counts even if the pattern does not match it.
-    fn matches(&self, lines: &[Line], known: Option<&LineHistory>) -> Vec<usize> {
-        let own = self.new_lines(lines, None);
-        let mut scope = self.scope(lines);
+    fn matches(&self, file: &LineFile, scope: &Scope, known: Option<&LineHistory>) -> Vec<usize> {
+        let own = self.new_lines(file, None);
         if own.len() > 1 {
-            return find(lines, &scope, &own).map_or_else(Vec::new, |at| (at..at + own.len()).collect());
+            return file.find(scope, &own).map_or_else(Vec::new, |at| (at..at + own.len()).collect());
         }
         let pattern = self.pattern.as_deref().and_then(|text| Regex::new(text).ok());
         let texts: Vec<&Line> = own.iter().chain(known.iter().flat_map(|known| &known.written).flatten()).collect();
-        scope.retain(|at| {
-            let line = bare(&lines[*at]);
+        let mut found: Vec<usize> = if pattern.is_some() {
+            scope.positions().collect()
+        } else {
+            let with_key = self.key.iter().flat_map(|key| file.beginning_with(key.as_bytes()));
+            scope.narrowed(texts.iter().flat_map(|text| file.similar(text)).chain(with_key))
+        };
+        found.retain(|at| {
+            let line = bare(&file.lines()[*at]);
             texts.iter().any(|text| bare(text) == line)
                 || self.start_of_value(line).is_some()
                 || pattern.as_ref().is_some_and(|pattern| pattern.is_match(line))
         });
-        scope
+        found
     }
 
     /// The place of a text of several lines that somebody has changed between its first and its last line.
-    fn edited_block(&self, lines: &[Line], known: &LineHistory) -> Result<Vec<usize>, Ambiguous> {
-        let own = self.new_lines(lines, None);
-        let start = self.scope(lines).into_iter().find(|at| known.distinct.contains(&lines[*at]));
+    fn edited_block(&self, file: &LineFile, scope: &Scope, known: &LineHistory) -> Result<Vec<usize>, Ambiguous> {
+        let (own, lines) = (self.new_lines(file, None), file.lines());
+        let similar = scope.narrowed(known.distinct.iter().flat_map(|line| file.similar(line)));
+        let start = similar.into_iter().find(|at| known.distinct.contains(&lines[*at]));
         let Some(start) = start.filter(|_| own.len() > 1) else { return Ok(Vec::new()) };
         let end = start + own.len();
         if lines[start] == own[0] && lines.get(end - 1) == own.last() {
@@ -192,15 +209,16 @@ impl LineRule {
     }
 
     /// Reduces the matches to the place of the wanted text. A comment counts only if nothing else matches.
-    fn choose(&self, lines: &[Line], mut found: Vec<usize>) -> Result<Vec<usize>, Ambiguous> {
+    fn choose(&self, file: &LineFile, mut found: Vec<usize>) -> Result<Vec<usize>, Ambiguous> {
         if self.text().is_some_and(|text| text.contains('\n')) {
             return Ok(found);
         }
+        let lines = file.lines();
         let is_active = |at: &usize| !matches!(lines[*at].trim_ascii_start().first(), Some(b'#' | b';'));
         if found.iter().any(is_active) {
             found.retain(is_active);
         }
-        let holds = |at: &usize| are_equal(&self.new_lines(lines, Some(&lines[*at])), &lines[*at..=*at]);
+        let holds = |at: &usize| are_equal(&self.new_lines(file, Some(&lines[*at])), &lines[*at..=*at]);
         if let [first, second, ..] = found[..]
             && !found.iter().all(holds)
         {
@@ -229,8 +247,8 @@ impl LineRule {
         Some(line.len() - value.len())
     }
 
-    fn new_lines(&self, lines: &[Line], replaced: Option<&Line>) -> Vec<Line> {
-        let end = line_break(lines);
+    pub(super) fn new_lines(&self, file: &LineFile, replaced: Option<&Line>) -> Vec<Line> {
+        let end = file.line_break();
         if let (Wanted::Value { value, .. }, Some(old)) = (&self.wanted, replaced)
             && let Some(start) = self.start_of_value(bare(old))
             && self.key.as_ref().is_some_and(|key| old.trim_ascii().len() > key.len())
@@ -240,45 +258,34 @@ impl LineRule {
         self.text().iter().flat_map(|text| text.lines()).map(|line| [line.as_bytes(), end].concat()).collect()
     }
 
-    fn insert(&self, lines: &mut Vec<Line>, added: &[Line], later: &[Self], history: &mut LineHistory) {
-        let end = line_break(lines);
-        let scope = self.scope(lines);
-        let plain = later.iter().filter(|rule| {
-            !rule.is_absent && rule.key.is_none() && rule.pattern.is_none() && rule.section == self.section
-        });
-        if let Some(at) = plain.filter_map(|rule| find(lines, &scope, &rule.new_lines(lines, None))).min()
-            && self.text().is_some_and(|text| !text.to_lowercase().starts_with("match "))
-        {
-            lines.splice(at..at, added.iter().cloned());
-            return;
-        }
-        let last = scope.into_iter().rfind(|at| !lines[*at].trim_ascii().is_empty());
+    /// Adds lines after the last one of the scope.
+    fn append(&self, file: &mut LineFile, scope: &Scope, added: &[Line], history: &mut LineHistory) {
+        let end = file.line_break();
+        let last = scope.positions().rfind(|at| !file.lines()[*at].trim_ascii().is_empty());
         let new_section = self.section.as_ref().filter(|_| last.is_none());
-        let at = if new_section.is_some() { lines.len() } else { last.map_or(0, |last| last + 1) };
-        if let Some(previous) = lines[..at].last_mut().filter(|line| !line.ends_with(b"\n")) {
+        let at = if new_section.is_some() { file.lines().len() } else { last.map_or(0, |last| last + 1) };
+        if file.lines()[..at].last().is_some_and(|line| !line.ends_with(b"\n")) {
             // Its own carriage return must not become a part of the line break, which an undo removes.
-            previous.extend(if previous.ends_with(b"\r") { b"\r\n" } else { end });
+            file.edit(at - 1, |line| line.extend(if line.ends_with(b"\r") { b"\r\n" } else { end }));
             history.has_added_line_break = true;
         }
         history.has_added_section |= new_section.is_some();
         let header = new_section.map(|name| [b"[", name.as_bytes(), b"]", end].concat());
-        lines.splice(at..at, header.into_iter().chain(added.iter().cloned()));
+        file.splice(at..at, header.into_iter().chain(added.iter().cloned()).collect());
     }
 }
 
 impl LineHistory {
-    fn new(rule: &LineRule, lines: &[Line], found: &[usize]) -> Self {
+    fn new(rule: &LineRule, file: &LineFile, found: &[usize]) -> Self {
+        let lines = file.lines();
         let original =
             |&index: &usize| Original { line: lines[index].clone(), index, previous: lines[..index].last().cloned() };
+        let is_distinct = |own: &Line| !own.trim_ascii().is_empty() && file.similar(own).all(|at| lines[at] != *own);
         Self {
             rule: rule.clone(),
             originals: found.iter().map(original).collect(),
             written: Vec::new(),
-            distinct: rule
-                .new_lines(lines, None)
-                .into_iter()
-                .filter(|own| !own.trim_ascii().is_empty() && !lines.contains(own))
-                .collect(),
+            distinct: rule.new_lines(file, None).into_iter().filter(is_distinct).collect(),
             has_added_section: false,
             has_added_line_break: false,
         }
@@ -289,69 +296,65 @@ impl LineHistory {
         originals.chain(self.written.iter().flatten()).any(|known| bare(known) == bare(line))
     }
 
-    /// The content with the lines that the rule has found at first. `None` if somebody has edited its line.
-    pub fn undone(&self, content: &[u8]) -> Option<Vec<u8>> {
-        let mut lines = split(content);
-        let found = self.rule.matches(&lines, Some(self));
-        if self.rule.is_absent {
-            for original in self.originals.iter().filter(|_| found.is_empty()) {
-                let places = (1..=lines.len()).filter(|at| original.previous.as_ref() == Some(&lines[at - 1]));
-                let at = places.min_by_key(|at| at.abs_diff(original.index)).unwrap_or(original.index.min(lines.len()));
-                lines.insert(at, original.line.clone());
-            }
-            return Some(joined(lines));
-        }
-
-        let scope = self.rule.scope(&lines);
-        let place = self.written.iter().find_map(|text| find(&lines, &scope, text).map(|at| at..at + text.len()));
-        let Some(place) = place else {
-            return found.iter().all(|at| self.knows(&lines[*at])).then(|| content.to_vec());
+    /// What `undo` would do.
+    pub fn assess(&self, file: &LineFile) -> LineUndo {
+        let scope = self.rule.scope(file);
+        let found = self.rule.matches(file, &scope, Some(self));
+        let changes = if self.rule.is_absent {
+            found.is_empty() && !self.originals.is_empty()
+        } else if let Some(place) = self.place(file, &scope) {
+            self.has_added_line_break && place.end == file.lines().len() || !self.has_originals(file, place)
+        } else if found.iter().all(|at| self.knows(&file.lines()[*at])) {
+            false
+        } else {
+            return LineUndo::Edited;
         };
-        let was_last = place.end == lines.len();
-        lines.splice(place, self.originals.iter().map(|original| original.line.clone()));
-        if let [header] = self.rule.scope(&lines)[..]
-            && self.has_added_section
-        {
-            lines.remove(header);
-        }
-        if let Some(last) = lines.last_mut().filter(|_| was_last && self.has_added_line_break) {
-            last.truncate(bare(last).len());
-        }
-        Some(joined(lines))
+        if changes { LineUndo::ChangesFile } else { LineUndo::ChangesNothing }
     }
-}
 
-fn split(content: &[u8]) -> Vec<Line> {
-    content.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect()
-}
+    /// Gives the file the lines that the rule has found at first.
+    pub fn undo(&self, file: &mut LineFile) -> LineUndo {
+        let result = self.assess(file);
+        if result != LineUndo::ChangesFile {
+            return result;
+        }
 
-/// A line that was the last one may have no line break.
-fn joined(mut lines: Vec<Line>) -> Vec<u8> {
-    let end = line_break(&lines);
-    for line in lines.iter_mut().rev().skip(1).filter(|line| !line.ends_with(b"\n")) {
-        line.extend(end);
+        if self.rule.is_absent {
+            for Original { line, index, previous } in &self.originals {
+                let anchors = previous.iter().flat_map(|previous| {
+                    let lines = file.lines();
+                    file.similar(previous).filter(move |at| lines[*at] == *previous)
+                });
+                let nearest = anchors.map(|at| at + 1).min_by_key(|at| at.abs_diff(*index));
+                let at = nearest.unwrap_or(file.lines().len().min(*index));
+                file.splice(at..at, vec![line.clone()]);
+            }
+        } else if let Some(place) = self.place(file, &self.rule.scope(file)) {
+            let was_last = place.end == file.lines().len();
+            file.splice(place, self.originals.iter().map(|original| original.line.clone()).collect());
+            let scope = self.rule.scope(file);
+            if let Some(header) = scope.positions().next().filter(|_| self.has_added_section && scope.len() == 1) {
+                file.remove(header);
+            }
+            if was_last && self.has_added_line_break {
+                file.remove_last_break();
+            }
+        }
+        file.add_missing_breaks();
+        result
     }
-    lines.concat()
-}
 
-fn line_break(lines: &[Line]) -> &'static [u8] {
-    if lines.first().is_some_and(|line| line.ends_with(b"\r\n")) { b"\r\n" } else { b"\n" }
-}
+    /// Where the file has a text of the rule.
+    fn place(&self, file: &LineFile, scope: &Scope) -> Option<Range<usize>> {
+        self.written.iter().find_map(|text| file.find(scope, text).map(|at| at..at + text.len()))
+    }
 
-/// Without its line break.
-fn bare(line: &[u8]) -> &[u8] {
-    line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n")).unwrap_or(line)
-}
-
-fn header(line: &[u8]) -> Option<&[u8]> {
-    let rest = muster_types::text::without_mark(line).trim_ascii_start().strip_prefix(b"[")?;
-    Some(rest[..rest.iter().position(|byte| *byte == b']')?].trim_ascii())
-}
-
-fn are_equal(one: &[Line], other: &[Line]) -> bool {
-    one.iter().map(|line| bare(line)).eq(other.iter().map(|line| bare(line)))
-}
-
-fn find(lines: &[Line], scope: &[usize], text: &[Line]) -> Option<usize> {
-    scope.iter().copied().find(|at| lines.get(*at..at + text.len()).is_some_and(|found| are_equal(found, text)))
+    fn has_originals(&self, file: &LineFile, place: Range<usize>) -> bool {
+        let is_original = |(at, original): (usize, &Original)| {
+            let is_completed = at + 1 < file.lines().len() && !original.line.ends_with(b"\n");
+            let end: &[u8] = if is_completed { file.line_break() } else { b"" };
+            file.lines()[at].strip_prefix(original.line.as_slice()) == Some(end)
+        };
+        place.len() == self.originals.len() && place.zip(&self.originals).all(is_original)
+    }
 }

@@ -1,6 +1,8 @@
 //! Declares what is at a path, other than the whole content of a file.
 
 pub mod attributes;
+pub mod line_file;
+mod line_order;
 pub mod line_rule;
 pub mod lines;
 pub mod link;

@@ -104,6 +104,7 @@ impl List {
         let lacked_origins = std::mem::take(&mut self.lacks_origins);
         let wanted = self.wanted(&transition.new.steps);
         let recipe_of = |item: &Item| old_origins.recipes.get(&item.to_string()).cloned();
+        let mut leaving = Vec::new();
         for step in transition.old.iter().filter(|step| transition.is_lasting(step, &old_origins)) {
             let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
             let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
@@ -121,7 +122,7 @@ impl List {
                     Item::Mount(_) => is_protected && may_hold_data(step),
                     _ => false,
                 };
-                self.add(Entry {
+                leaving.push(Entry {
                     recipe: recipe
                         .cloned()
                         .or_else(|| recipe_of(&effect.item))
@@ -133,6 +134,7 @@ impl List {
                 });
             }
         }
+        self.add_all(leaving);
         for item in old_origins.units.iter().cloned().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
             self.add(Entry {
@@ -156,6 +158,8 @@ impl List {
             });
         }
 
+        let with_lines: BTreeSet<&str> =
+            wanted.iter().filter(|item| matches!(item, Item::Line { .. })).filter_map(Item::path).collect();
         for entry in &mut self.entries {
             let item = &entry.effect.item;
             if is_protected && item.is_command() && !item.is_port_filter() {
@@ -165,9 +169,7 @@ impl List {
             let is_in_way = match item {
                 // Another step would write through it, or work on its result.
                 Item::Link(path) => wanted.iter().any(|other| other != item && other.place() == Some(path)),
-                Item::Line { path, .. } => {
-                    wanted.iter().any(|other| matches!(other, Item::Line { path: same, .. } if same == path))
-                }
+                Item::Line { path, .. } => with_lines.contains(path.as_str()),
                 Item::Hold(name) => {
                     wanted.contains(&Item::Package(name.clone())) || wanted.contains(&Item::AbsentPackage(name.clone()))
                 }
@@ -195,13 +197,23 @@ impl List {
     }
 
     pub(super) fn add(&mut self, entry: Entry) {
-        self.remove(&entry.effect.item);
-        if self.entries.len() >= KEPT_MAX
-            && let Some(oldest) = self.entries.iter().position(|known| known.reason.is_some())
-        {
-            self.entries.remove(oldest);
-        }
-        self.entries.push(entry);
+        self.add_all(vec![entry]);
+    }
+
+    /// Each takes the place of an earlier entry for the same item, at the end of the list.
+    fn add_all(&mut self, mut new: Vec<Entry>) {
+        let mut items = BTreeSet::new();
+        new.reverse();
+        new.retain(|entry| items.insert(entry.effect.item.clone()));
+        self.entries.retain(|known| !items.contains(&known.effect.item));
+
+        let mut excess = (self.entries.len() + new.len()).saturating_sub(KEPT_MAX).min(new.len());
+        self.entries.retain(|known| {
+            let is_forgotten = excess > 0 && known.reason.is_some();
+            excess -= usize::from(is_forgotten);
+            !is_forgotten
+        });
+        self.entries.extend(new.into_iter().rev());
     }
 
     pub(super) fn remove(&mut self, item: &Item) {

@@ -12,6 +12,7 @@ mod reloads;
 mod shared;
 mod units;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -29,10 +30,12 @@ use super::progress::{Failure, milliseconds};
 use super::request::blocking;
 use super::step_runner::{Stop, Worker};
 use super::steps::StepError;
+use super::steps::kinds::paths::lines::LineFiles;
 use super::steps::undo::{Assessment, Undoer};
 use super::{Applier, ApplyRefusal, Shared};
 
 const SHARED: &str = "other nodes may use it on a shared file system";
+const READ_ONLY: &str = "its file system is read-only";
 
 /// Why an item is to be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +44,15 @@ enum Cause {
     /// No node wants it any more.
     LeftCluster,
     NamedByUser,
+}
+
+/// What has become of an entry that was to be undone.
+#[derive(Debug, Clone, Copy)]
+struct Outcome {
+    /// Why it is kept.
+    reason: Option<&'static str>,
+    has_changed: bool,
+    is_shared: bool,
 }
 
 /// When an item is undone.
@@ -75,11 +87,12 @@ impl List {
     pub(super) fn predict(&self, undoer: &Undoer<'_>) -> (Vec<Removal>, Vec<Kept>) {
         let mut removals: Vec<Removal> = Vec::new();
         let mut kept = Vec::new();
+        let mut files = LineFiles::default();
         for entry in self.left(undoer.wanted) {
             let may_close = matches!(entry.effect.item, Item::Port(_))
                 && entry.reason.is_none()
                 && removals.iter().any(|removal| removal.interrupts_work);
-            match (undoer.assess(&entry.effect), &entry.reason) {
+            match (undoer.assess_with(&entry.effect, &mut files), &entry.reason) {
                 (Ok(Assessment::Gone | Assessment::WithFolder), _) => {}
                 _ if may_close => {}
                 (Ok(Assessment::Undo(_)), None) if entry.effect.has_undo() => {
@@ -130,23 +143,88 @@ impl List {
         stage: Stage,
         mut report: impl FnMut(&Entry, Result<bool, StepError>) -> bool,
     ) {
-        for entry in self.left(undoer.wanted) {
-            let item = &entry.effect.item;
-            // Somebody may have restricted a mount to rescue its data.
-            let is_approved = !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
-            if entry.reason.is_none() && self.stage_of(item, undoer.wanted) == stage && is_approved {
-                let undone = self.undo(undoer, &entry, Cause::LeftDocument).await;
-                if !report(&entry, undone) {
-                    return;
-                }
+        for batch in self.left(undoer.wanted).chunk_by(are_lines_of_one_file) {
+            let is_due = |entry: &&Entry| {
+                let item = &entry.effect.item;
+                // Somebody may have restricted a mount to rescue its data.
+                let is_approved =
+                    !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
+                entry.reason.is_none() && self.stage_of(item, undoer.wanted) == stage && is_approved
+            };
+            let due: Vec<&Entry> = batch.iter().filter(is_due).collect();
+            let Some(&first) = due.first() else { continue };
+            let goes_on = match self.undo_together(undoer, &due, Cause::LeftDocument).await {
+                Ok(changes) => due.iter().zip(changes).all(|(entry, has_changed)| report(entry, Ok(has_changed))),
+                Err(error) => report(first, Err(error)),
+            };
+            if !goes_on {
+                return;
             }
         }
     }
 
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
     async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, cause: Cause) -> Result<bool, StepError> {
+        Ok(self.undo_together(undoer, &[entry], cause).await?.contains(&true))
+    }
+
+    /// The same for several lines of one file, which is written once for all of them, as is the list.
+    async fn undo_together(
+        &mut self,
+        undoer: &Undoer<'_>,
+        entries: &[&Entry],
+        cause: Cause,
+    ) -> Result<Vec<bool>, StepError> {
+        let mut files = LineFiles::default();
+        let mut outcomes = Vec::new();
+        for entry in entries {
+            outcomes.push(self.take_back(undoer, entry, cause, &mut files).await?);
+        }
+        if let Err(error) = files.write(undoer).await {
+            if !is_read_only(&error) {
+                return Err(error);
+            }
+            for outcome in outcomes.iter_mut().flatten().filter(|outcome| outcome.has_changed) {
+                (outcome.reason, outcome.has_changed) = (Some(READ_ONLY), false);
+            }
+        }
+
+        let decided: BTreeMap<&Item, (&Entry, Outcome)> = entries
+            .iter()
+            .zip(&outcomes)
+            .filter_map(|(entry, outcome)| Some((&entry.effect.item, (*entry, (*outcome)?))))
+            .collect();
+        if decided.is_empty() {
+            return Ok(vec![false; entries.len()]);
+        }
+        self.entries.retain_mut(|known| {
+            let Some((_, outcome)) = decided.get(&known.effect.item) else { return true };
+            known.reason = outcome.reason.map(str::to_owned);
+            known.is_shared = outcome.is_shared;
+            outcome.reason.is_some()
+        });
+        for (entry, _) in decided.values() {
+            self.keep_own_group(&entry.effect, entry.recipe.clone());
+        }
+        self.write(undoer.folder).map_err(StepError::Journal)?;
+        for (item, (_, outcome)) in decided {
+            if outcome.reason.is_none() {
+                undoer.forget(item).await?;
+            }
+        }
+        Ok(outcomes.iter().map(|outcome| outcome.is_some_and(|outcome| outcome.has_changed)).collect())
+    }
+
+    /// Lines change only in `files`. `None` if the entry stays as it is.
+    async fn take_back(
+        &mut self,
+        undoer: &Undoer<'_>,
+        entry: &Entry,
+        cause: Cause,
+        files: &mut LineFiles,
+    ) -> Result<Option<Outcome>, StepError> {
         undoer.require_record_of_rights(&entry.effect.item)?;
-        let assessment = undoer.assess(&entry.effect);
+        let assessment = undoer.assess_with(&entry.effect, files);
         // It may look edited until a host that has written it later has undone its version.
         let is_shared = cause != Cause::NamedByUser && undoer.is_shared(&entry.effect.item);
         if cause == Cause::NamedByUser && entry.is_for_data {
@@ -157,17 +235,14 @@ impl List {
         }
         let (reason, has_changed) = match assessment {
             Ok(Assessment::Gone) => (None, false),
-            Ok(Assessment::WithFolder) => return Ok(false),
+            Ok(Assessment::WithFolder) => return Ok(None),
             Ok(Assessment::OnRequest(reason)) if cause != Cause::NamedByUser => (Some(reason), false),
             Ok(Assessment::Shared) if cause == Cause::LeftDocument => (Some(SHARED), false),
             Ok(Assessment::Stays(reason)) => (Some(reason), false),
             Ok(Assessment::Undo(_) | Assessment::OnRequest(_) | Assessment::Shared) => {
-                match undoer.undo(&entry.effect).await {
-                    Err(StepError::Write { source, .. })
-                        if source.kind() == std::io::ErrorKind::ReadOnlyFilesystem
-                            && entry.effect.item.path().is_some() =>
-                    {
-                        (Some("its file system is read-only"), false)
+                match undoer.undo_with(&entry.effect, files).await {
+                    Err(error) if is_read_only(&error) && entry.effect.item.path().is_some() => {
+                        (Some(READ_ONLY), false)
                     }
                     undone => (undone?, true),
                 }
@@ -176,19 +251,7 @@ impl List {
             Err(_) if entry.effect.item.path().is_some() => (Some("it could not be read"), false),
             Err(error) => return Err(error),
         };
-        match (reason, self.entries.iter_mut().find(|known| known.effect.item == entry.effect.item)) {
-            (Some(reason), Some(known)) => {
-                known.reason = Some(reason.to_owned());
-                known.is_shared = is_shared;
-            }
-            _ => self.remove(&entry.effect.item),
-        }
-        self.keep_own_group(&entry.effect, entry.recipe.clone());
-        self.write(undoer.folder).map_err(StepError::Journal)?;
-        if reason.is_none() {
-            undoer.forget(&entry.effect.item).await?;
-        }
-        Ok(has_changed)
+        Ok(Some(Outcome { reason, has_changed, is_shared }))
     }
 
     /// An account that has lost its primary group may have got one of its own, which stays if the setting returns.
@@ -209,6 +272,14 @@ impl List {
         });
         (homes.collect(), effects.any(|effect| effect.item.is_command()))
     }
+}
+
+fn are_lines_of_one_file(one: &Entry, other: &Entry) -> bool {
+    matches!((&one.effect.item, &other.effect.item), (Item::Line { path, .. }, Item::Line { path: same, .. }) if path == same)
+}
+
+fn is_read_only(error: &StepError) -> bool {
+    matches!(error, StepError::Write { source, .. } if source.kind() == std::io::ErrorKind::ReadOnlyFilesystem)
 }
 
 pub(super) fn removal(item: &Item, effect: &str) -> Removal {
@@ -319,6 +390,7 @@ impl Worker {
         let mut list = List::read(undoer.folder)?;
         let wanted = list.wanted(undoer.wanted);
         let mut gone = Vec::new();
+        let mut files = LineFiles::default();
         list.entries.retain(|entry| match &entry.effect.item {
             // Each document adds it again.
             Item::MountFlags(_) => false,
@@ -326,7 +398,7 @@ impl Worker {
             item @ Item::UnitState(_) => !wanted.contains(item),
             item if wanted.contains(item) => false,
             item => {
-                let is_gone = matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone));
+                let is_gone = matches!(undoer.assess_with(&entry.effect, &mut files), Ok(Assessment::Gone));
                 gone.extend(is_gone.then(|| item.clone()));
                 !is_gone
             }

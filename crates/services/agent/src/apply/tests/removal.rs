@@ -340,3 +340,20 @@ async fn a_deleted_file_that_cannot_return_is_saved_and_does_not_return_later() 
     agent.prune("").await;
     assert_eq!(node.read("db"), "second");
 }
+
+#[tokio::test]
+async fn the_lines_of_one_file_leave_together_and_an_edited_one_stays() {
+    for node in both_kinds() {
+        node.write("list", "a=0\nb=0\n");
+        let agent = node.agent();
+        let lines = "[one, {key: a, value: 1}, {key: b, value: 1}, two, {section: s, line: three}]";
+        agent.apply(&format!("muster: {{version: 2, steps: [{{kind: lines, name: /list, lines: {lines}}}]}}")).await;
+        assert_eq!(node.read("list"), "a=1\nb=1\none\ntwo\n[s]\nthree\n");
+        node.write("list", "a=1\nb=2\none\ntwo\n[s]\nthree\n");
+
+        agent.prune("").await;
+
+        assert_eq!(node.read("list"), "a=0\nb=2\n");
+        assert_eq!(agent.kept().len(), 1);
+    }
+}

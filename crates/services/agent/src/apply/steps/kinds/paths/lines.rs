@@ -1,12 +1,14 @@
 //! Changes single lines of a file, and gives it the former ones back.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use muster_api::Difference;
 use muster_api::Notice;
-use muster_cloudinit::{LineChange, LineHistory, Lines};
+use muster_cloudinit::{Ambiguous, LineChange, LineFile, LineHistory, LineUndo, Lines};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::journal::StepDetails;
@@ -37,8 +39,18 @@ struct Edited {
     mode: u32,
     old: Vec<u8>,
     new: Vec<u8>,
-    /// One for each rule, without its content.
+    /// One for each rule.
     changes: Vec<LineChange>,
+}
+
+/// The files of lines that are assessed or undone together. Each is read once, and written once.
+#[derive(Default)]
+pub(in crate::apply) struct LineFiles(BTreeMap<PathBuf, Option<OpenFile>>);
+
+struct OpenFile {
+    lines: LineFile,
+    mode: u32,
+    has_changed: bool,
 }
 
 #[async_trait]
@@ -119,30 +131,22 @@ impl Edited {
     fn new(machine: &Machine, step: &Lines) -> Result<Self, StepError> {
         let path = resolve(machine, &step.path)?;
         let (old, mode) = read(&path)?.ok_or_else(|| StepError::Missing { path: step.path.clone() })?;
-        let unclear = |reason: String| StepError::UnclearLines { path: step.path.clone(), reason };
         if old.contains(&0) {
             return Err(StepError::NoText { path });
         }
 
-        let mut new = old.clone();
-        let mut changes = Vec::new();
-        for (index, rule) in step.rules.iter().enumerate() {
-            let known = Ledger::on(machine)
-                .record::<Record>(&key(&step.path, &rule.id()))?
-                .filter(|known| known.target == path);
-            let mut change = rule
-                .apply(&new, known.map(|known| known.history).as_ref(), &step.rules[index + 1..])
-                .map_err(|error| unclear(error.to_string()))?;
-            new = std::mem::take(&mut change.content);
-            changes.push(change);
+        let ledger = Ledger::on(machine);
+        let mut known = Vec::new();
+        for rule in &step.rules {
+            let record = ledger.record::<Record>(&key(&step.path, &rule.id()))?;
+            known.push(record.filter(|record| record.target == path).map(|record| record.history));
         }
-        let has_changed = changes.iter().any(|change| change.removed != change.added);
-        for (number, (rule, change)) in (1..).zip(step.rules.iter().zip(&changes)).filter(|_| has_changed) {
-            if !rule.apply(&new, Some(&change.history), &[]).is_ok_and(|again| again.content == new) {
-                return Err(unclear(format!("item {number} of `lines` also matches the line of a later item")));
-            }
-        }
-        Ok(Self { path, mode, old, new, changes })
+
+        let mut file = LineFile::new(&old);
+        let unclear =
+            |reason: Ambiguous| StepError::UnclearLines { path: step.path.clone(), reason: reason.to_string() };
+        let changes = file.apply(&step.rules, &known).map_err(unclear)?;
+        Ok(Self { path, mode, old, new: file.content(), changes })
     }
 
     /// sshd takes the first value of most keys, and includes other files before its own lines.
@@ -211,28 +215,58 @@ fn read(path: &Path) -> Result<Option<(Vec<u8>, u32)>, StepError> {
     Ok(files::read(path)?.map(|content| (content, found.mode() & 0o7777)))
 }
 
-pub(in crate::apply) fn assess(undoer: &Undoer<'_>, path: &str, rule: &str) -> Result<Assessment, StepError> {
-    let Some(record) = Ledger::on(undoer.machine).record::<Record>(&key(path, rule))? else {
-        return Ok(Assessment::Gone);
-    };
-    let Some((content, _)) = read(&record.target)? else { return Ok(Assessment::Gone) };
-    Ok(match record.history.undone(&content) {
-        None => Assessment::Stays("the line was changed after the cluster wrote it"),
-        Some(undone) if undone == content => Assessment::Gone,
-        Some(_) => undoer.unless_shared(path, "the line becomes as it was before"),
-    })
-}
-
-pub(in crate::apply) async fn undo(undoer: &Undoer<'_>, path: &str, rule: &str) -> Result<(), StepError> {
-    if let Some(record) = Ledger::on(undoer.machine).record::<Record>(&key(path, rule))?
-        && let Some((content, mode)) = read(&record.target)?
-        && let Some(undone) = record.history.undone(&content)
-    {
-        undoer.remove_temporary_files(&record.target);
-        files::write(undoer.machine, &record.target, &undone, (mode, Ids::UNCHANGED))?;
-        undoer.after_change(&record.target).await?;
+impl LineFiles {
+    pub(in crate::apply) fn assess(
+        &mut self,
+        undoer: &Undoer<'_>,
+        path: &str,
+        rule: &str,
+    ) -> Result<Assessment, StepError> {
+        let Some((history, file)) = self.open(undoer, path, rule)? else { return Ok(Assessment::Gone) };
+        Ok(match history.assess(&file.lines) {
+            LineUndo::Edited => Assessment::Stays("the line was changed after the cluster wrote it"),
+            LineUndo::ChangesNothing => Assessment::Gone,
+            LineUndo::ChangesFile => undoer.unless_shared(path, "the line becomes as it was before"),
+        })
     }
-    Ok(())
+
+    /// The node's file changes with `write`.
+    pub(in crate::apply) fn undo(&mut self, undoer: &Undoer<'_>, path: &str, rule: &str) -> Result<(), StepError> {
+        if let Some((history, file)) = self.open(undoer, path, rule)? {
+            file.has_changed |= history.undo(&mut file.lines) == LineUndo::ChangesFile;
+        }
+        Ok(())
+    }
+
+    pub(in crate::apply) async fn write(self, undoer: &Undoer<'_>) -> Result<(), StepError> {
+        for (target, file) in self.0 {
+            let Some(file) = file.filter(|file| file.has_changed) else { continue };
+            undoer.remove_temporary_files(&target);
+            files::write(undoer.machine, &target, &file.lines.content(), (file.mode, Ids::UNCHANGED))?;
+            undoer.after_change(&target).await?;
+        }
+        Ok(())
+    }
+
+    /// `None` if the rule has no record, or its file is gone.
+    fn open(
+        &mut self,
+        undoer: &Undoer<'_>,
+        path: &str,
+        rule: &str,
+    ) -> Result<Option<(LineHistory, &mut OpenFile)>, StepError> {
+        let Some(Record { target, history }) = Ledger::on(undoer.machine).record::<Record>(&key(path, rule))? else {
+            return Ok(None);
+        };
+        let file = match self.0.entry(target) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let found = read(new.key())?;
+                new.insert(found.map(|(text, mode)| OpenFile { lines: LineFile::new(&text), mode, has_changed: false }))
+            }
+        };
+        Ok(file.as_mut().map(|file| (history, file)))
+    }
 }
 
 pub(in crate::apply) fn key(path: &str, rule: &str) -> String {

@@ -14,6 +14,7 @@ pub(in crate::apply) use undoer::{Assessment, Undoer};
 use super::change::Account;
 use super::ledger::Ledger;
 use crate::apply::steps::StepError;
+use crate::apply::steps::kinds::paths::lines::LineFiles;
 use crate::apply::steps::kinds::software::{installed, packages};
 use crate::apply::steps::kinds::{ensure, paths};
 use crate::apply::steps::kinds::{reload, unit};
@@ -27,6 +28,15 @@ impl Undoer<'_> {
 
     /// Changes nothing, but may block.
     pub(in crate::apply) fn assess(&self, effect: &Effect) -> Result<Assessment, StepError> {
+        self.assess_with(effect, &mut LineFiles::default())
+    }
+
+    /// The same for one of many items, whose files of lines are read only once.
+    pub(in crate::apply) fn assess_with(
+        &self,
+        effect: &Effect,
+        files: &mut LineFiles,
+    ) -> Result<Assessment, StepError> {
         let machine = self.machine;
         let value = effect.value.as_ref().map_or("", |value| value.expose());
         let stays_if = |exists: bool, reason| Ok(if exists { Assessment::Stays(reason) } else { Assessment::Gone });
@@ -56,7 +66,7 @@ impl Undoer<'_> {
             Item::Folder(path) => paths::folder::assess(self, path),
             Item::Attribute { path, which } => paths::attributes::assess(self, path, *which),
             Item::Link(path) => paths::link::assess(self, path),
-            Item::Line { path, rule } => paths::lines::assess(self, path, rule),
+            Item::Line { path, rule } => files.assess(self, path, rule),
             Item::Hold(name) => packages::hold::assess(machine, name),
             Item::AbsentPackage(name) => packages::absent::assess(self, name),
             Item::PackageFile(name) => {
@@ -121,6 +131,17 @@ impl Undoer<'_> {
 
     /// For an item that was assessed as `Undo`, `Shared` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
     pub(in crate::apply) async fn undo(&self, effect: &Effect) -> Result<Option<&'static str>, StepError> {
+        let mut files = LineFiles::default();
+        let reason = self.undo_with(effect, &mut files).await?;
+        files.write(self).await.map(|()| reason)
+    }
+
+    /// The same for one of many items. The caller writes the `files` of lines.
+    pub(in crate::apply) async fn undo_with(
+        &self,
+        effect: &Effect,
+        files: &mut LineFiles,
+    ) -> Result<Option<&'static str>, StepError> {
         match &effect.item {
             Item::File(path) => return self.undo_file(path).await,
             Item::Mount(target) => return self.undo_mount(target).await,
@@ -139,7 +160,7 @@ impl Undoer<'_> {
             Item::Folder(path) => return paths::folder::undo(self, path),
             Item::Attribute { path, which } => paths::attributes::undo(self, path, *which)?,
             Item::Link(path) => paths::link::undo(self, path).await?,
-            Item::Line { path, rule } => paths::lines::undo(self, path, rule).await?,
+            Item::Line { path, rule } => files.undo(self, path, rule)?,
             Item::Hold(name) => packages::hold::release(self.machine, name).await?,
             Item::AbsentPackage(name) => return packages::absent::undo(self, name).await,
             Item::Command(_) | Item::Reload(_) | Item::Ensured(_) => self.run_undo(effect).await?,
