@@ -3,7 +3,7 @@
 //! A static program cannot load NSS modules. Entries that are not in `/etc/passwd` and `/etc/group` therefore come from the
 //! machine's own `getent` and `id`. These calls block, for at most `LOOKUP_TIMEOUT` each.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -38,6 +38,16 @@ pub struct Group {
     pub members: Vec<String>,
 }
 
+/// The entries of `/etc/passwd` or `/etc/group`, for many questions. Of two with the same name or number, the first counts.
+#[derive(Debug)]
+pub struct LocalEntries<T> {
+    entries: Vec<T>,
+    names: HashMap<String, usize>,
+    numbers: HashMap<u32, usize>,
+    /// The ids of the groups that list each user.
+    memberships: HashMap<String, Vec<u32>>,
+}
+
 /// The users and groups of a machine. An error means that the answer is unknown.
 #[derive(Debug, Clone, Copy)]
 pub struct Database<'a> {
@@ -58,15 +68,18 @@ impl<'a> Database<'a> {
     pub fn user(self, user: &str) -> io::Result<Option<User>> {
         match self.local_user(user)? {
             Some(found) => Ok(Some(found)),
-            None => Ok(self.getent("passwd", user)?.lines().find_map(|line| User::parse(line, false))),
+            None => self.directory_user(user),
         }
+    }
+
+    /// The same for a user who is not in `/etc/passwd`.
+    pub fn directory_user(self, user: &str) -> io::Result<Option<User>> {
+        Ok(self.getent("passwd", user)?.lines().find_map(|line| User::parse(line, false)))
     }
 
     /// The same from `/etc/passwd` only; starts no program.
     pub fn local_user(self, user: &str) -> io::Result<Option<User>> {
-        let text = self.read("passwd")?;
-        let all = || text.lines().filter_map(|line| User::parse(line, true));
-        Ok(all().find(|found| found.name == user).or_else(|| all().find(|found| user.parse() == Ok(found.uid))))
+        Ok(LocalEntries::users(&self.read("passwd")?).find(user).cloned())
     }
 
     /// The users that the directories list. Many list only some of theirs, or none.
@@ -96,15 +109,18 @@ impl<'a> Database<'a> {
     pub fn group(self, group: &str) -> io::Result<Option<Group>> {
         match self.local_group(group)? {
             Some(found) => Ok(Some(found)),
-            None => Ok(self.getent("group", group)?.lines().find_map(Group::parse)),
+            None => self.directory_group(group),
         }
+    }
+
+    /// The same for a group that is not in `/etc/group`.
+    pub fn directory_group(self, group: &str) -> io::Result<Option<Group>> {
+        Ok(self.getent("group", group)?.lines().find_map(Group::parse))
     }
 
     /// The same from `/etc/group` only.
     pub fn local_group(self, group: &str) -> io::Result<Option<Group>> {
-        let text = self.read("group")?;
-        let all = || text.lines().filter_map(Group::parse);
-        Ok(all().find(|found| found.name == group).or_else(|| all().find(|found| group.parse() == Ok(found.gid))))
+        Ok(LocalEntries::groups(&self.read("group")?).find(group).cloned())
     }
 
     /// The name of a user for messages; its number if it is unknown.
@@ -116,14 +132,18 @@ impl<'a> Database<'a> {
     /// The ids of all groups of a user, the primary one first. Those of root never depend on a directory, so that root can
     /// work while that is down.
     pub fn groups_of(self, user: &User) -> io::Result<Vec<u32>> {
-        let text = self.read("group")?;
-        let local = text.lines().filter_map(Group::parse).filter(|group| group.members.contains(&user.name));
+        self.groups_with(user, &LocalEntries::groups(&self.read("group")?))
+    }
+
+    /// The same for a caller that has read `/etc/group`.
+    pub fn groups_with(self, user: &User, local: &LocalEntries<Group>) -> io::Result<Vec<u32>> {
+        let local = local.memberships.get(&user.name).into_iter().flatten().copied();
         let asks = user.uid != 0 && (!user.is_local || self.has_directory());
         // `id` fails for a group without a name, but prints its number.
         let listed = if asks { self.ask("id", &["-G", "--", &user.name], 1)? } else { String::new() };
         let others = listed.split_whitespace().filter_map(|gid| gid.parse().ok());
         let mut groups = vec![user.gid];
-        for gid in local.map(|group| group.gid).chain(others).take(GROUPS_MAX - 1) {
+        for gid in local.chain(others).take(GROUPS_MAX - 1) {
             if !groups.contains(&gid) {
                 groups.push(gid);
             }
@@ -192,6 +212,43 @@ impl<'a> Database<'a> {
             }
             status => Err(failed(&format!("has failed with {status}"))),
         }
+    }
+}
+
+impl<T> LocalEntries<T> {
+    fn new(entries: Vec<T>, identify: fn(&T) -> (&str, u32)) -> Self {
+        let (mut names, mut numbers) = (HashMap::new(), HashMap::new());
+        for (index, (name, number)) in entries.iter().map(identify).enumerate() {
+            names.entry(name.to_owned()).or_insert(index);
+            numbers.entry(number).or_insert(index);
+        }
+        Self { entries, names, numbers, memberships: HashMap::new() }
+    }
+
+    /// The entry with this name or number. Names take precedence.
+    pub fn find(&self, key: &str) -> Option<&T> {
+        let index = self.names.get(key).or_else(|| self.numbers.get(&key.parse::<u32>().ok()?))?;
+        self.entries.get(*index)
+    }
+}
+
+impl LocalEntries<User> {
+    pub fn users(text: &str) -> Self {
+        let users = text.lines().filter_map(|line| User::parse(line, true)).collect();
+        Self::new(users, |user| (user.name.as_str(), user.uid))
+    }
+}
+
+impl LocalEntries<Group> {
+    pub fn groups(text: &str) -> Self {
+        let groups = text.lines().filter_map(Group::parse).collect();
+        let mut local = Self::new(groups, |group| (group.name.as_str(), group.gid));
+        for group in &local.entries {
+            for member in &group.members {
+                local.memberships.entry(member.clone()).or_default().push(group.gid);
+            }
+        }
+        local
     }
 }
 

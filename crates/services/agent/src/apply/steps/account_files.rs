@@ -1,9 +1,10 @@
 //! Reads and writes `/etc/passwd` and similar files: one entry per line, fields separated by colons. The C library's
 //! functions cannot be used, because the program is linked statically.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::StepError;
 use super::files::{Ids, write};
@@ -11,6 +12,23 @@ use crate::apply::steps::context::Machine;
 
 /// The field with the members, in `group` and in `gshadow`.
 const MEMBERS: usize = 3;
+/// The field with the id, in `passwd` and in `group`.
+const NUMBER: usize = 2;
+
+type Row = Vec<Vec<u8>>;
+
+/// The entries of a file as it was read, which all its tables share.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    all: Vec<Row>,
+    /// The first entry with each name, and with each id.
+    names: HashMap<Vec<u8>, usize>,
+    numbers: HashMap<Vec<u8>, usize>,
+    /// Each member with the position of its group.
+    members: HashSet<(usize, Vec<u8>)>,
+    /// Whether the file exists.
+    exists: bool,
+}
 
 /// One file; lines in another format or encoding are kept unchanged.
 #[derive(Debug)]
@@ -18,12 +36,12 @@ pub(super) struct Table {
     /// Its path on the node.
     pub(super) file: String,
     path: PathBuf,
-    rows: Vec<Vec<Vec<u8>>>,
+    found: Arc<Rows>,
+    /// The entries that were changed or added, by their positions.
+    own: BTreeMap<usize, Row>,
     /// Of existing entries, since the file was loaded.
     pub(super) edits: Vec<TableEdit>,
     changed: bool,
-    /// Whether the file exists.
-    exists: bool,
     mode: u32,
 }
 
@@ -38,26 +56,58 @@ pub(super) fn is_usable(hash: &[u8]) -> bool {
     !matches!(hash.first(), Some(b'!' | b'*'))
 }
 
+fn members_of(row: &[Vec<u8>]) -> impl Iterator<Item = &[u8]> {
+    row.get(MEMBERS).into_iter().flat_map(|list| list.split(|byte| *byte == b',')).filter(|member| !member.is_empty())
+}
+
+impl Rows {
+    fn parse(text: Option<&[u8]>) -> Self {
+        let mut rows = Self { exists: text.is_some(), ..Self::default() };
+        for (at, line) in text.unwrap_or_default().split_inclusive(|byte| *byte == b'\n').enumerate() {
+            let line = line.strip_suffix(b"\n").unwrap_or(line);
+            let row: Row = line.split(|byte| *byte == b':').map(<[u8]>::to_vec).collect();
+            rows.names.entry(row[0].clone()).or_insert(at);
+            if let Some(number) = row.get(NUMBER) {
+                rows.numbers.entry(number.clone()).or_insert(at);
+            }
+            rows.members.extend(members_of(&row).map(|member| (at, member.to_vec())));
+            rows.all.push(row);
+        }
+        rows
+    }
+}
+
 impl Table {
+    /// The file is read again only if it has changed.
     pub(super) fn load(machine: &Machine, file: &str, mode: u32) -> Result<Self, StepError> {
         let path = super::files::resolve(machine, file)?;
-        let found = super::files::read(&path)?;
-        let lines = found.iter().flat_map(|text| text.split_inclusive(|byte| *byte == b'\n'));
-        let lines = lines.map(|line| line.strip_suffix(b"\n").unwrap_or(line));
-        let rows = lines.map(|line| line.split(|byte| *byte == b':').map(<[u8]>::to_vec).collect()).collect();
-        Ok(Self { file: file.to_owned(), path, rows, edits: Vec::new(), changed: false, exists: found.is_some(), mode })
+        let found = machine.account_files.get(&path, || super::files::read(&path), Rows::parse)?;
+        Ok(Self { file: file.to_owned(), path, found, own: BTreeMap::new(), edits: Vec::new(), changed: false, mode })
     }
 
     pub(super) fn exists(&self) -> bool {
-        self.exists
+        self.found.exists
     }
 
     pub(super) fn changed(&self) -> bool {
         self.changed
     }
 
+    fn position(&self, name: &str) -> Option<usize> {
+        let added = || self.own.iter().find(|(_, row)| row[0] == name.as_bytes()).map(|(at, _)| *at);
+        self.found.names.get(name.as_bytes()).copied().or_else(added)
+    }
+
+    fn at(&self, at: usize) -> Option<&Row> {
+        self.own.get(&at).or_else(|| self.found.all.get(at))
+    }
+
+    fn rows(&self) -> impl Iterator<Item = &Row> {
+        (0..).map_while(|at| self.at(at))
+    }
+
     pub(super) fn row(&self, name: &str) -> Option<&[Vec<u8>]> {
-        self.rows.iter().find(|row| row[0] == name.as_bytes()).map(Vec::as_slice)
+        self.at(self.position(name)?).map(Vec::as_slice)
     }
 
     pub(super) fn bytes(&self, name: &str, index: usize) -> Option<&[u8]> {
@@ -77,32 +127,36 @@ impl Table {
 
     /// The same without an entry in `edits`. Returns the old value if it was different.
     pub(super) fn replace(&mut self, name: &str, index: usize, value: &[u8]) -> Option<Vec<u8>> {
-        let row = self.rows.iter_mut().find(|row| row[0] == name.as_bytes())?;
-        if row.get(index).is_some_and(|found| found == value) {
+        let at = self.position(name)?;
+        if self.bytes(name, index) == Some(value) {
             return None;
         }
+        let row = self.own.entry(at).or_insert_with(|| self.found.all[at].clone());
         row.resize(row.len().max(index + 1), Vec::new());
         self.changed = true;
         Some(std::mem::replace(&mut row[index], value.to_vec()))
     }
 
     pub(super) fn add(&mut self, fields: &[&str]) {
-        self.rows.push(fields.iter().map(|&field| field.into()).collect());
+        let end = self.own.last_key_value().map_or(0, |(at, _)| at + 1).max(self.found.all.len());
+        self.own.insert(end, fields.iter().map(|&field| field.into()).collect());
         self.changed = true;
     }
 
     fn members(&self, group: &str) -> Vec<&[u8]> {
-        let list = self.bytes(group, MEMBERS).unwrap_or_default();
-        list.split(|byte| *byte == b',').filter(|member| !member.is_empty()).collect()
+        members_of(self.row(group).unwrap_or_default()).collect()
     }
 
     pub(super) fn has_member(&self, group: &str, user: &str) -> bool {
-        self.members(group).contains(&user.as_bytes())
+        match self.position(group) {
+            Some(at) if !self.own.contains_key(&at) => self.found.members.contains(&(at, user.as_bytes().to_vec())),
+            _ => self.members(group).contains(&user.as_bytes()),
+        }
     }
 
     pub(super) fn add_member(&mut self, group: &str, user: &str) {
-        let mut members = self.members(group);
-        if self.row(group).is_some() && !members.contains(&user.as_bytes()) {
+        if self.row(group).is_some() && !self.has_member(group, user) {
+            let mut members = self.members(group);
             members.push(user.as_bytes());
             self.replace(group, MEMBERS, &members.join(&b','));
             self.edits.push(TableEdit::Member { group: group.to_owned(), user: user.to_owned() });
@@ -118,19 +172,23 @@ impl Table {
     /// The name of the entry with this id, or else the id.
     pub(super) fn name_of(&self, id: u32) -> String {
         let id = id.to_string();
-        let row = self.rows.iter().find(|row| row.get(2).is_some_and(|number| number == id.as_bytes()));
+        let row = if self.own.is_empty() {
+            self.found.numbers.get(id.as_bytes()).and_then(|at| self.at(*at))
+        } else {
+            self.rows().find(|row| row.get(NUMBER).is_some_and(|number| number == id.as_bytes()))
+        };
         row.map_or(id, |row| String::from_utf8_lossy(&row[0]).into_owned())
     }
 
     pub(super) fn numbers(&self) -> BTreeSet<u32> {
-        self.rows.iter().filter_map(|row| std::str::from_utf8(row.get(2)?).ok()?.parse().ok()).collect()
+        self.rows().filter_map(|row| std::str::from_utf8(row.get(NUMBER)?).ok()?.parse().ok()).collect()
     }
 
     pub(super) fn save(&mut self, machine: &Machine) -> Result<(), StepError> {
         if !self.changed {
             return Ok(());
         }
-        let text: Vec<u8> = self.rows.iter().flat_map(|row| row.join(&b':').into_iter().chain(*b"\n")).collect();
+        let text: Vec<u8> = self.rows().flat_map(|row| row.join(&b':').into_iter().chain(*b"\n")).collect();
         // An existing file keeps its owner: on some systems, shadow belongs to its own group.
         let mode = fs_err::metadata(&self.path).map_or(self.mode, |found| found.mode() & 0o7777);
         write(machine, &self.path, &text, (mode, Ids::UNCHANGED))?;

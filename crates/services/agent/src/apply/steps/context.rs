@@ -11,7 +11,8 @@ use muster_types::NodeName;
 use muster_types::host_facts::HostFacts as _;
 use parking_lot::Mutex;
 
-use super::directory::{Answers, Directory};
+use super::account_files::Rows;
+use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
@@ -24,6 +25,7 @@ pub(crate) struct Machine {
     root: PathBuf,
     node: NodeName,
     answers: Arc<Answers>,
+    pub(super) account_files: Arc<FileCache<Rows>>,
     /// The number of the newest record in the ledger, once that has been read.
     pub(super) last_order: Arc<Mutex<Option<usize>>>,
     /// No step gives these accounts and keys access.
@@ -40,6 +42,7 @@ impl Machine {
             root,
             node,
             answers: Arc::default(),
+            account_files: Arc::default(),
             last_order: Arc::default(),
             barred: Arc::default(),
             warnings: Arc::default(),

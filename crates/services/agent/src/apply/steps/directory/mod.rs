@@ -1,24 +1,30 @@
 //! Finds the users and groups that steps name, also in LDAP, SSSD and NIS. A directory may be slow, and the agent's only thread
 //! must not wait for it, so its answers are fetched on another thread before each step.
 
+mod file_cache;
 mod sssd;
 
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use muster_cloudinit::Step;
-use muster_sys::accounts::{Database, Group, User};
+use muster_sys::accounts::{Database, Group, LocalEntries, User};
 use parking_lot::Mutex;
+
+pub(super) use file_cache::FileCache;
 
 use super::StepError;
 use super::context::Machine;
 
 type Cache<T> = Mutex<HashMap<String, Result<Option<T>, String>>>;
 
-/// The last answers about names that are not in the node's files.
+/// The node's files, and the last answers about names that are not in them.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
+    local_users: FileCache<LocalEntries<User>>,
+    local_groups: FileCache<LocalEntries<Group>>,
     users: Cache<User>,
     groups: Cache<Group>,
     memberships: Cache<Vec<u32>>,
@@ -26,19 +32,21 @@ pub(super) struct Answers {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Directory<'a> {
+    root: &'a Path,
     database: Database<'a>,
     answers: &'a Answers,
 }
 
 impl<'a> Directory<'a> {
     pub(super) fn new(root: &'a Path, answers: &'a Answers) -> Self {
-        Self { database: Database::below(root), answers }
+        Self { root, database: Database::below(root), answers }
     }
 
     pub(crate) fn user(self, name: &str) -> Result<Option<User>, StepError> {
-        match self.database.local_user(name) {
+        let local = local_entries(&self.answers.local_users, &self.root.join("etc/passwd"), LocalEntries::users);
+        match local.map(|users| users.find(name).cloned()) {
             Ok(Some(user)) => Ok(Some(user)),
-            _ => cached(&self.answers.users, name, || self.database.user(name)),
+            absent => cached(&self.answers.users, name, || absent.and_then(|_| self.database.directory_user(name))),
         }
     }
 
@@ -61,11 +69,18 @@ impl<'a> Directory<'a> {
         self.user(name)?.ok_or_else(|| StepError::NoUser { user: name.to_owned() })
     }
 
+    /// Leaves out the members, since each member of a large group asks for it. `groups_of` has the memberships.
     pub(super) fn group(self, name: &str) -> Result<Option<Group>, StepError> {
-        match self.database.local_group(name) {
+        let bare = |group: &Group| Group { name: group.name.clone(), gid: group.gid, members: Vec::new() };
+        let ask = || self.database.directory_group(name).map(|group| group.as_ref().map(bare));
+        match self.local_groups().map(|groups| groups.find(name).map(bare)) {
             Ok(Some(group)) => Ok(Some(group)),
-            _ => cached(&self.answers.groups, name, || self.database.group(name)),
+            absent => cached(&self.answers.groups, name, || absent.and_then(|_| ask())),
         }
+    }
+
+    fn local_groups(self) -> io::Result<Arc<LocalEntries<Group>>> {
+        local_entries(&self.answers.local_groups, &self.root.join("etc/group"), LocalEntries::groups)
     }
 
     /// The id for a name, or for a number, which needs no entry. The same holds for `gid`.
@@ -82,7 +97,8 @@ impl<'a> Directory<'a> {
     /// The ids of a user's groups. Directories often omit the members of a group.
     pub(super) fn groups_of(self, name: &str) -> Result<Vec<u32>, StepError> {
         let user = self.known_user(name)?;
-        Ok(cached(&self.answers.memberships, name, || self.database.groups_of(&user).map(Some))?.unwrap_or_default())
+        let ask = || self.local_groups().and_then(|local| self.database.groups_with(&user, &local)).map(Some);
+        Ok(cached(&self.answers.memberships, name, ask)?.unwrap_or_default())
     }
 
     /// A directory may have been unreachable, as shortly after a boot.
@@ -106,6 +122,14 @@ impl<'a> Directory<'a> {
             }
         }
     }
+}
+
+fn local_entries<T>(cache: &FileCache<T>, path: &Path, parse: fn(&str) -> T) -> io::Result<Arc<T>> {
+    let read = || match fs_err::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        content => content.map(Some),
+    };
+    cache.get(path, read, |content| parse(&String::from_utf8_lossy(content.unwrap_or_default())))
 }
 
 fn cached<T: Clone>(
