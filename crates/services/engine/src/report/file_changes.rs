@@ -173,7 +173,7 @@ impl<'a> Comparison<'a> {
         Ok(differences)
     }
 
-    pub(super) fn is_existing_host(&self, node: &DesiredNode) -> bool {
+    pub(crate) fn is_existing_host(&self, node: &DesiredNode) -> bool {
         self.engine
             .config
             .providers

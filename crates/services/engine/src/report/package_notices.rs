@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, stream};
 use muster_api::Notice;
 use muster_cloudinit::kinds::software::simulation;
-use muster_cloudinit::{Checkout, Download, Item, StepKind};
+use muster_cloudinit::{Checkout, Download, Item, StepKind, items};
 use muster_plan::Verb;
 use muster_types::NodeName;
 use muster_types::shell::quote;
@@ -34,6 +34,11 @@ pub(crate) async fn ask(comparison: &Comparison<'_>) -> BTreeMap<NodeName, Vec<N
 async fn of_host(comparison: &Comparison<'_>, node: &DesiredNode, verb: Verb) -> Option<Vec<Notice>> {
     let document = comparison.document(&node.name, 0)?;
     let applied = comparison.applied(&node.name, verb);
+    let doubt = if matches!(verb, Verb::Configure | Verb::Start) {
+        "; they may also be from an interrupted run, since the node could not be asked"
+    } else {
+        ""
+    };
     let mut notices = Vec::new();
     for step in document.steps.iter().filter(|step| is_new(step, &applied)) {
         let consequences = match &step.kind {
@@ -46,11 +51,15 @@ async fn of_host(comparison: &Comparison<'_>, node: &DesiredNode, verb: Verb) ->
                 &comparison.run_in_time(node, verb, &simulation::removal_script(&absent.name)).await.ok()?,
             ),
             StepKind::Download(download) | StepKind::Checkout(Checkout(download)) => {
+                // The former version is the cluster's own.
+                if items(&applied).contains(&download.item()) {
+                    continue;
+                }
                 let script = format!("ls -A {} 2>/dev/null | head -n 1", quote(&download.path));
                 if !comparison.run_in_time(node, verb, &script).await.ok()?.is_empty() {
                     notices.push(Notice {
                         item: download.item().to_string(),
-                        effect: Download::OVERWRITES.to_owned(),
+                        effect: format!("{}{doubt}", Download::OVERWRITES),
                         interrupts_work: true,
                     });
                 }

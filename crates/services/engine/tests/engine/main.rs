@@ -25,6 +25,7 @@ mod providers;
 mod reading;
 mod removal;
 mod scale;
+mod shared_files;
 mod sim;
 mod status;
 mod support;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use muster_api::{Condition, Notice, Removal};
-use muster_cloudinit::{Item, Step, items};
+use muster_cloudinit::{Effect, Item, Step, items};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
@@ -114,6 +114,18 @@ pub(crate) fn removed_items(changes: &[ResourceChange]) -> BTreeSet<String> {
 
 /// What a node that could not be asked may remove.
 fn from_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Removal> {
+    let removals = left_since_record(comparison, action).into_iter().map(|effect| Removal {
+        item: effect.item.to_string(),
+        path: None,
+        effect: "it is undone if it is unchanged; the node could not be asked".to_owned(),
+        interrupts_work: effect.item.removal_interrupts_work(),
+        opens_access: effect.item.removal_opens_access(),
+    });
+    removals.collect()
+}
+
+/// What the recorded document of a node has and its next one lacks, as far as that is undone.
+fn left_since_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Effect> {
     let Some(new) = comparison.document(&action.node, 0) else { return Vec::new() };
     let wanted = items(&new.steps);
     let applied = comparison.applied(&action.node, action.verb);
@@ -132,12 +144,5 @@ fn from_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Removal> {
         };
         can_be_undone && (new.prunes || effect.item.gives_access()) && effect.item.has_left(&wanted)
     });
-    let removals = left.map(|effect| Removal {
-        item: effect.item.to_string(),
-        path: None,
-        effect: "it is undone if it is unchanged; the node could not be asked".to_owned(),
-        interrupts_work: effect.item.removal_interrupts_work(),
-        opens_access: effect.item.removal_opens_access(),
-    });
-    removals.collect()
+    left.collect()
 }

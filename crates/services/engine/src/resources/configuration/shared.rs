@@ -2,22 +2,31 @@
 //!
 //! A file stays until it has left the last document. Keys are revoked at once, and nodes that still have them in their
 //! documents write them again: so they end wherever the home turns out not to be shared.
+//!
+//! A node that does not answer the plan may have shared files too. The plan lists those that have left its recorded document,
+//! and the run asks the node again when it has configured it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use async_trait::async_trait;
-use muster_api::{SETTLE_SHARED, SharedRequest};
-use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, keys_of};
-use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_api::{Kept, SETTLE_SHARED, SharedRequest};
+use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, items, keys_of, parse_document};
+use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
 use super::kept::kept_by_node;
 use crate::EngineError;
-use crate::inspect::facts::agents;
+use crate::agents::link::Agents;
+use crate::inspect::facts::{agents, ask_agents};
+use crate::inspect::observe::observe;
+use crate::planning::prepared::Prepared;
 use crate::report::file_changes::Comparison;
 use crate::resources::orders::{Execution, Orders, Round, Stage};
 use crate::resources::resource::{PlanInputs, ResourcePlan};
+
+/// A host may have any other folder from a server, without the cluster knowing.
+const FOLDERS_OF_SYSTEM: [&str; 9] = ["/bin", "/boot", "/etc", "/lib", "/root", "/run", "/sbin", "/usr", "/var"];
 
 #[derive(Default)]
 struct SharedOrders {
@@ -25,17 +34,31 @@ struct SharedOrders {
     released: BTreeMap<NodeName, BTreeSet<String>>,
     /// The keys that each node writes again, by their users.
     keys: BTreeMap<NodeName, BTreeMap<String, Vec<String>>>,
+    /// The nodes that may have a shared file system, and have not said what they would keep.
+    unasked: BTreeSet<NodeName>,
+    /// The path of each released item.
+    paths: BTreeMap<String, String>,
 }
 
 pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
     let prepared = inputs.prepared;
-    let kept = kept_by_node(prepared);
+    let mut kept = kept_by_node(prepared);
+    let mut orders = SharedOrders::default();
+    for action in prepared.plan.actions().iter().filter(|action| is_unasked(prepared, action)) {
+        if let Some(possible) = possibly_kept(inputs, action) {
+            kept.entry(&action.node).or_default().extend(possible);
+            orders.unasked.insert(action.node.clone());
+        }
+    }
     let files: BTreeMap<&String, &String> =
         kept.values().flatten().filter_map(|kept| Some((&kept.item, kept.shared_file.as_ref()?))).collect();
     let previews = kept.keys().filter_map(|node| prepared.previews.of(node));
     let users: BTreeSet<&String> = previews.flat_map(|preview| &preview.reply.shared_homes).collect();
     if files.is_empty() && users.is_empty() {
-        return ResourcePlan::default();
+        if orders.unasked.is_empty() {
+            return ResourcePlan::default();
+        }
+        return ResourcePlan { orders: Some(Box::new(orders)), ..ResourcePlan::default() };
     }
 
     let comparison = Comparison::new(inputs.engine, inputs.desired_state, prepared);
@@ -46,7 +69,6 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
     let last: BTreeMap<_, _> = unasked.map(|node| (*node, Some(comparison.applied(node, Verb::Keep)))).collect();
 
     let mut plan = ResourcePlan::default();
-    let mut orders = SharedOrders::default();
     for (item, path) in files {
         let holders = kept.iter().filter(|(_, list)| list.iter().any(|kept| kept.item == *item));
         let holders: Vec<NodeName> = holders.map(|(node, _)| (*node).clone()).collect();
@@ -59,12 +81,16 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
         {
             continue;
         }
-        let reason =
-            format!("on {}: it is undone on a shared file system, where no node wants it any more", fold(&holders));
+        let place = if holders.iter().all(|node| orders.unasked.contains(node)) { "also if it is on" } else { "on" };
+        let reason = format!(
+            "on {}: it is undone {place} a shared file system, where no node wants it any more",
+            fold(&holders)
+        );
         let change =
             ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, comparison.cleaned(item), reason);
         // Machines outside of the cluster may use it.
         plan.changes.push(change.with_risk(Risk { interrupts_work: true, ..Risk::default() }));
+        orders.paths.insert(item.clone(), path.clone());
         for node in holders {
             orders.released.entry(node).or_default().insert(item.clone());
         }
@@ -89,6 +115,41 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
     ResourcePlan { orders: Some(Box::new(orders)), ..plan }
 }
 
+/// Whether the run configures a node that has given no preview. One with an older agent is asked after its upgrade.
+fn is_unasked(prepared: &Prepared, action: &Action) -> bool {
+    let status = prepared.replies.get(&action.node).and_then(|reply| reply.as_ref().ok());
+    matches!(action.verb, Verb::Configure | Verb::Start)
+        && !action.extra
+        && !action.follows
+        && prepared.previews.of(&action.node).is_none()
+        && status.is_none_or(muster_api::StatusReply::speaks_protocol)
+}
+
+/// The items that leave a node's document, and may be on a shared file system. `None` if the node can have none.
+fn possibly_kept(inputs: PlanInputs<'_>, action: &Action) -> Option<Vec<Kept>> {
+    let node = inputs.prepared.desired.iter().find(|node| node.name == action.node)?;
+    let document = inputs.prepared.observation.records.get(&action.node)?.document.as_ref()?;
+    let applied = items(&parse_document(document.expose()).ok()?.steps);
+    let mounts = applied.iter().filter_map(|item| if let Item::Mount(point) = item { Some(point) } else { None });
+    let mut folders: Vec<&Path> = mounts.map(Path::new).collect();
+    folders.extend(node.host_folders.iter().map(|folder| folder.target.as_path()));
+
+    let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
+    let is_host = comparison.is_existing_host(node);
+    if folders.is_empty() && !is_host {
+        return None;
+    }
+    let may_be_shared = |path: &Path| {
+        folders.iter().any(|folder| path.starts_with(folder))
+            || is_host && !FOLDERS_OF_SYSTEM.iter().any(|folder| path.starts_with(folder))
+    };
+    let kept = super::left_since_record(&comparison, action).into_iter().filter_map(|effect| {
+        let path = effect.item.path().filter(|path| may_be_shared(Path::new(path)))?.to_owned();
+        Some(Kept { item: effect.item.to_string(), recipe: None, reason: String::new(), shared_file: Some(path) })
+    });
+    Some(kept.collect())
+}
+
 /// Nodes may mount a file system at different paths, so a file with the same name in another folder counts too.
 fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
     steps.iter().any(|step| match &step.kind {
@@ -106,6 +167,59 @@ fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
     })
 }
 
+impl SharedOrders {
+    /// Returns the agents that run now, and leaves in `released` what the answers of the unasked nodes allow.
+    async fn ask_again(
+        &self,
+        execution: &Execution<'_>,
+        released: &mut BTreeMap<NodeName, BTreeSet<String>>,
+    ) -> Result<Agents, EngineError> {
+        let context = execution.context;
+        let observation = observe(context.config, execution.run.desired_state.cluster()).await?;
+        let mut unasked = agents(context.config, &observation);
+        unasked.retain(|node, _| self.unasked.contains(node));
+        let replies = ask_agents(context.config, &unasked).await;
+        let has_item = |node: &NodeName, item: &str, path: &str| {
+            let document = observation.records.get(node).and_then(|record| record.document.as_ref());
+            let document = document.and_then(|text| parse_document(text.expose()).ok());
+            document.is_some_and(|document| may_want(&document.steps, item, path))
+        };
+
+        for node in &self.unasked {
+            let planned = self.released.get(node).cloned().unwrap_or_default();
+            // A node that has failed goes on with its last document.
+            let Some(Ok(status)) = replies.get(node) else {
+                for items in released.values_mut() {
+                    items.retain(|item| !planned.contains(item));
+                }
+                continue;
+            };
+            let kept = status.kept();
+            let listed: BTreeSet<&String> = kept.iter().map(|kept| &kept.item).collect();
+            for item in planned.iter().filter(|item| !listed.contains(item)) {
+                let is_wanted = has_item(node, item, &self.paths[item]);
+                for (_, items) in released.iter_mut().filter(|(other, _)| is_wanted || *other == node) {
+                    items.remove(item);
+                }
+            }
+
+            let unwanted = kept.iter().filter(|kept| !planned.contains(&kept.item)).find(|kept| {
+                let is_wanted = |path: &String| observation.records.keys().any(|node| has_item(node, &kept.item, path));
+                kept.shared_file.as_ref().is_some_and(|path| !is_wanted(path))
+            });
+            if let Some(Kept { item, .. }) = unwanted {
+                let message = format!(
+                    "it keeps {item} on a shared file system, which the plan could not know; run `muster up` again to \
+                     undo what no node wants there"
+                );
+                context.emitter.warn(Some(node), message).await;
+            }
+        }
+        released.retain(|_, items| !items.is_empty());
+        Ok(agents(context.config, &observation))
+    }
+}
+
 #[async_trait]
 impl Orders for SharedOrders {
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
@@ -113,14 +227,19 @@ impl Orders for SharedOrders {
             return Ok(());
         }
         let context = execution.context;
-        let agents = agents(context.config, execution.reports.observation);
-        let nodes: BTreeSet<&NodeName> = self.released.keys().chain(self.keys.keys()).collect();
+        let mut released = self.released.clone();
+        let agents = if self.unasked.is_empty() {
+            agents(context.config, execution.reports.observation)
+        } else {
+            Box::pin(self.ask_again(execution, &mut released)).await?
+        };
+        let nodes: BTreeSet<&NodeName> = released.keys().chain(self.keys.keys()).collect();
         // In the second pass, the hosts that came before a file's first writer see that it is undone.
-        for node in nodes.into_iter().chain(self.released.keys()) {
+        for node in nodes.into_iter().chain(released.keys()) {
             let Some(link) = agents.get(node) else { continue };
             let request = SharedRequest {
                 generation: context.hold.check()?,
-                released: self.released.get(node).cloned().unwrap_or_default(),
+                released: released.get(node).cloned().unwrap_or_default(),
                 keys: self.keys.get(node).cloned().unwrap_or_default(),
             };
             if let Err(error) = link.ask(&SETTLE_SHARED, &request).await {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{
-    ApplyEvent, ApplyRequest, ConfigPhase, ConfigState, LogStream, Preview, PreviewRequest, Removal, StepOutcome,
+    ApplyEvent, ApplyRequest, ConfigPhase, ConfigState, Kept, LogStream, Preview, PreviewRequest, Removal, StepOutcome,
 };
 use muster_cloudinit::{CloudConfig, Grant, Item, Step, StepHash, StepKind, Withheld, items, parse_document};
 use muster_engine::LinkError;
@@ -16,6 +16,8 @@ use super::system::{Cause, Change, System};
 use super::trial::Trial;
 
 const BUSY: &str = "busy";
+/// A file below it stays until the owner releases it.
+const SHARED_FOLDER: &str = "/share/";
 
 pub(super) struct Applier {
     pub(super) system: System,
@@ -26,6 +28,7 @@ pub(super) struct Applier {
     /// The hash of the document whose revocations were carried out after the last run.
     pub(super) revoked: Option<String>,
     pub(super) revert_time: Duration,
+    pub(super) kept: Vec<Kept>,
     done: BTreeSet<StepHash>,
 }
 
@@ -64,6 +67,7 @@ impl Applier {
             withheld: Withheld::default(),
             revoked: None,
             revert_time,
+            kept: Vec::new(),
             done: BTreeSet::new(),
         }
     }
@@ -164,6 +168,10 @@ impl Applier {
         let mut work = Vec::new();
         for item in self.pruned_files(&effective) {
             self.system.files.remove(item.path().unwrap());
+            if let Some(path) = item.path().filter(|path| path.starts_with(SHARED_FOLDER)) {
+                let (item, shared_file) = (item.to_string(), Some(path.to_owned()));
+                self.kept.push(Kept { item, recipe: None, reason: "it is shared".to_owned(), shared_file });
+            }
             work.push(item.to_string());
         }
 

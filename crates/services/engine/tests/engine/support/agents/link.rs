@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use muster_api::{
     AgentRoute, ApplyEvent, ApplyRequest, Bootstrap, Check, CheckEvent, CheckState, ConfigPhase, HealthReport,
-    LogStream, PREVIEW, REVOKE, REVOKED_PART, RevokeRequest, Revoked, StatusReply, TRIAL, TrialRequest, TrialStage,
-    View,
+    KEPT_PART, LogStream, PREVIEW, REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest,
+    StatusReply, TRIAL, TrialRequest, TrialStage, View,
 };
 use muster_engine::{AgentLink, Invitation, LinkError, LinkStream, RunEvent, RunInput};
 use muster_provider::{Machine, MachineState};
@@ -101,6 +101,7 @@ impl AgentLink for Link {
         let mut state = self.agents.lock();
         let applier = state.applier(&machine);
         let revoked = applier.revoked.as_ref().map(|hash| (REVOKED_PART.to_owned(), json!(hash)));
+        let parts = [(StatusReply::PROTECTED.to_owned(), json!(false)), (KEPT_PART.to_owned(), json!(applier.kept))];
         Ok(StatusReply {
             version: muster_types::upgrade::RELEASE.to_owned(),
             protocol: muster_api::upgrade::PROTOCOL.to_owned(),
@@ -119,7 +120,7 @@ impl AgentLink for Link {
             used_at: Some(machine.created_at),
             health: memory.health,
             remark: None,
-            parts: [(StatusReply::PROTECTED.to_owned(), json!(false))].into_iter().chain(revoked).collect(),
+            parts: parts.into_iter().chain(revoked).collect(),
         })
     }
 
@@ -271,6 +272,10 @@ impl AgentLink for Link {
         } else if route.path == TRIAL.path {
             let stage = self.order_trial(&machine, from_value(request).unwrap()).await?;
             Ok(json!(stage))
+        } else if route.path == SETTLE_SHARED.path {
+            let SharedRequest { released, .. } = from_value(request).unwrap();
+            self.agents.lock().applier(&machine).kept.retain(|kept| !released.contains(&kept.item));
+            Ok(Value::Null)
         } else if route.path == REVOKE.path {
             Ok(json!(self.revoke(&machine, from_value(request).unwrap())?))
         } else {
