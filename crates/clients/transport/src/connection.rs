@@ -15,7 +15,7 @@ use muster_http_api::{Body, Connection, Duplex, Pool, body, watch_connection};
 use muster_provider::Dialer;
 use muster_stdx::Supervisor;
 use muster_types::{NodeName, Redacted};
-use rustls::CertificateError;
+use rustls::{AlertDescription, CertificateError};
 use rustls_pki_types::CertificateDer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -278,6 +278,7 @@ pub(crate) fn handshake_error(node: &NodeName, error: io::Error) -> TransportErr
 
 fn failure(error: rustls::Error) -> HandshakeFailure {
     match error {
+        rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => HandshakeFailure::Clock,
         rustls::Error::AlertReceived(_) => HandshakeFailure::Rejected(error),
         _ => HandshakeFailure::Protocol(error),
     }
@@ -305,7 +306,6 @@ mod tests {
     use std::pin::Pin;
     use std::task::{Context, Poll};
 
-    use rustls::AlertDescription;
     use tokio::io::{AsyncRead, ReadBuf};
 
     use super::*;
@@ -316,6 +316,14 @@ mod tests {
         fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
             Poll::Ready(Err(io::Error::other(rustls::Error::AlertReceived(AlertDescription::UnknownCA))))
         }
+    }
+
+    #[test]
+    fn a_certificate_outside_its_time_is_blamed_on_a_clock() {
+        let alert = io::Error::other(rustls::Error::AlertReceived(AlertDescription::CertificateExpired));
+        let error = handshake_error(&"web-1".parse().unwrap(), alert);
+        assert!(matches!(error, TransportError::Handshake { source: HandshakeFailure::Clock, .. }), "{error:?}");
+        assert!(error.hint().contains("on this machine and on the node"));
     }
 
     #[tokio::test]

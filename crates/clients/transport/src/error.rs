@@ -29,6 +29,9 @@ pub enum HandshakeFailure {
     Certificate(#[source] rustls::Error),
     #[error("the node rejected this operator's certificate")]
     Rejected(#[source] rustls::Error),
+    /// TLS has one alert for both.
+    #[error("by the node's clock, this operator's certificate is not valid yet or has expired")]
+    Clock,
     #[error("the node uses another protocol")]
     Protocol(#[source] rustls::Error),
 }
@@ -118,8 +121,9 @@ impl TransportError {
                 HandshakeFailure::Certificate(_) => {
                     "another machine may have this address now, the node belongs to another cluster, or `muster access rotate` has not reached it or this state"
                 }
-                HandshakeFailure::Rejected(_) => {
-                    "the node belongs to a cluster with another CA, or its clock is wrong: compare both"
+                HandshakeFailure::Rejected(_) => "the node belongs to a cluster with another CA",
+                HandshakeFailure::Clock => {
+                    "compare `date -u` on this machine and on the node, correct the clock that is wrong, and try again"
                 }
                 HandshakeFailure::Protocol(_) => "another program than a muster agent listens on this port",
             },

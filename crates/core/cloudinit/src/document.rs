@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_doc::{Diagnostic, SourceMap, Tree};
+use muster_doc::{Diagnostic, SourceMap, Tree, codes};
 use sha2::{Digest as _, Sha256};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
-use crate::{Followed, Step, StepId, StepKind, keys, migrations, read};
+use crate::{Followed, Purpose, Step, StepId, StepKind, keys, migrations, read};
 
 /// Maximum number of steps in a document.
 pub const STEPS_MAX: usize = 2_000;
@@ -60,7 +60,7 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
     }
     let prunes = present(tree, "muster").is_some_and(|own| fields.flag(own, "prune", false));
     if drafts.len() > STEPS_MAX {
-        fields.too_many(tree, drafts.len(), STEPS_MAX);
+        refuse_too_many(&mut fields, tree, &drafts);
     }
     let mut found = fields.into_diagnostics();
     found.sort_by_key(|finding| finding.span.map(|span| (span.source, span.start)));
@@ -69,6 +69,31 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
         return Err(errors.into_iter().chain(warnings).collect());
     }
     Ok(CloudConfig { steps: finish(drafts), prunes, edits_in_place: false, warnings })
+}
+
+/// Names what most of the steps are for.
+fn refuse_too_many(fields: &mut Fields, tree: &Tree, drafts: &[Draft]) {
+    let mut counts: BTreeMap<(&str, &str), usize> = BTreeMap::new();
+    for draft in drafts {
+        let is_credential = matches!(draft.kind, StepKind::Password(_) | StepKind::AuthorizedKeys(_));
+        let kind = match if is_credential { Purpose::Account } else { draft.kind.declared().purpose() } {
+            Purpose::Account => ("users, their passwords and groups", "keep so many users in a directory such as LDAP"),
+            Purpose::File | Purpose::Folder => {
+                ("files and folders", "let the nodes fetch a large tree, with `git`, or with `url` and `unpack`")
+            }
+            Purpose::BootCommand | Purpose::Command => ("commands", "combine the commands into one script"),
+            Purpose::Mount => ("mounts", "mount a folder above them, or use an automounter"),
+            Purpose::Packages | Purpose::Software => ("software", "put the software into an image or an archive"),
+            Purpose::Service | Purpose::Setting | Purpose::End => {
+                ("units, reloads, `ensure` and settings", "let one entry do the work of several")
+            }
+        };
+        *counts.entry(kind).or_default() += 1;
+    }
+    let Some(((what, hint), count)) = counts.into_iter().max_by_key(|(_, count)| *count) else { return };
+    let all = drafts.len();
+    let message = format!("this configuration has {all} steps, {count} of them for {what}; the limit is {STEPS_MAX}");
+    fields.error(codes::YAML_TOO_LARGE, tree.span, message, hint);
 }
 
 /// Reads one entry of `muster.steps` by itself. `None` if it has a mistake.

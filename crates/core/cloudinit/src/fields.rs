@@ -25,11 +25,6 @@ impl Fields {
         self.warning(codes::CLOUD_NO_EFFECT, span, message, hint);
     }
 
-    pub(crate) fn too_many(&mut self, tree: &Tree, count: usize, most: usize) {
-        let message = format!("this cloud-config has {count} steps; the limit is {most}");
-        self.error(codes::YAML_TOO_LARGE, tree.span, message, "combine commands into a script created by write_files");
-    }
-
     pub(crate) fn wrong(&mut self, tree: &Tree, what: &str, wanted: &str) {
         let message = format!("{what} is {}, not {wanted}", tree.kind());
         self.error(codes::READ_TYPE, tree.span, message, &format!("give {wanted}"));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster_doc::Tree;
+use muster_doc::{Tree, codes};
 use muster_types::Redacted;
 use muster_types::shell::quote;
 
@@ -43,6 +43,8 @@ pub struct Ensure {
 impl Ensure {
     /// The same as for a validator.
     pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
+    /// Linux's limit for one environment variable with its name. A whole `script` has to fit into one.
+    pub const VARIABLE_BYTES_MAX: usize = 128 << 10;
     /// The ids of these steps begin with it.
     pub const PREFIX: &str = "ensure[";
 
@@ -157,6 +159,20 @@ pub(crate) fn variables(fields: &mut Fields, tree: &Tree) -> BTreeMap<String, Re
                 value,
                 format!("`{name}` is not the name of a variable"),
                 "use letters, digits and underscores",
+            );
+        }
+        let bytes = name.len() + value.as_str().map_or(0, str::len);
+        if bytes >= Ensure::VARIABLE_BYTES_MAX {
+            // The commands that are built into the shell can still use it.
+            let message = format!(
+                "`{name}` has {} KiB, and Linux starts no program that has a variable of more than 128 KiB",
+                bytes.div_ceil(1024)
+            );
+            fields.warning(
+                codes::CLOUD_VALUE,
+                value.span,
+                message,
+                "put the value into a file, and read it from there",
             );
         }
         variables.extend(fields.text(value, &format!("`{name}`")).map(|text| (name.clone(), Redacted::new(text))));

@@ -17,7 +17,8 @@ use muster_provider::Dialer;
 use muster_stdx::chain;
 use muster_store::StoreError;
 use muster_transport::{
-    AgentClient, AgentClients, AgentEndpoint, Credentials, EventStream, ExecStream, Issuer, Renewals, TransportError,
+    AgentClient, AgentClients, AgentEndpoint, Credentials, EventStream, ExecStream, HandshakeFailure, Issuer, Renewals,
+    TransportError,
 };
 use muster_types::{Generation, NodeName, Redacted, Timestamp};
 use serde_json::Value;
@@ -295,6 +296,13 @@ impl From<TransportError> for LinkError {
             TransportError::Refused { error, .. } => {
                 Self::Refused { code: error.code, message: error.message, hint: error.hint, temporary }
             }
+            // The node is who it should be, and a new machine would not help.
+            TransportError::Handshake { source: HandshakeFailure::Clock, .. } => Self::Refused {
+                code: "clock".to_owned(),
+                message: chain(&error),
+                hint: error.hint().to_owned(),
+                temporary,
+            },
             error if temporary => Self::Unreachable { reason: chain(&error) },
             error => Self::Untrusted { reason: chain(&error) },
         }

@@ -103,6 +103,8 @@ pub(crate) enum StepError {
     Rejected { path: String, output: String },
     #[error("its test has no result: it was killed, could not be started, or took more than a minute")]
     UnknownTest,
+    #[error("with {cause}, it is longer than the 128 KiB that Linux passes to a program in one variable")]
+    LongScript { cause: String },
     #[error("its command has succeeded, but its test still fails")]
     StillFails,
     #[error("{name} would be removed, which the file or the log-in to this host needs")]
@@ -220,6 +222,7 @@ impl StepError {
             Self::Exit { .. } | Self::Unreachable { .. } | Self::Unpacking | Self::StillFails => {
                 "see its output for the reason"
             }
+            Self::LongScript { .. } => "put that text into a file, and read or run it from there",
             Self::Missing { .. } => "add the package that brings it, or create it with `content` or `folder: true`",
             Self::UnclearLines { .. } => "narrow `match`, or add `section` or `before`",
             Self::FolderOfUser { .. } => "put the environment into a folder of root, such as one in /opt",

@@ -9,6 +9,7 @@ use muster_cloudinit::StepKind;
 use muster_cloudinit::{Effect, Ensure, Item, Step};
 use muster_program::Program;
 use muster_sys::session::End;
+use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
 use super::reload::run_script;
@@ -87,6 +88,7 @@ impl Applies for Ensure {
             return record.write(machine, self, origin).map(|()| Applied::default());
         }
 
+        check_length(self, "command", &self.command)?;
         record.has_run = true;
         record.write(machine, self, Origin::Started)?;
         let result = run_script(context, &self.script(&self.command)).await;
@@ -170,7 +172,21 @@ fn test_command(machine: &Machine, step: &Ensure) -> Command {
     command
 }
 
+/// Each text is passed with all of `env` in one variable. Names the largest part of one that does not fit.
+fn check_length(step: &Ensure, key: &str, text: &Redacted<String>) -> Result<(), StepError> {
+    if "MUSTER_SCRIPT=".len() + step.script(text).len() < Ensure::VARIABLE_BYTES_MAX {
+        return Ok(());
+    }
+    let largest = step.variables.iter().max_by_key(|(_, value)| value.expose().len());
+    let cause = match largest.filter(|(_, value)| value.expose().len() > text.expose().len()) {
+        Some((name, _)) => format!("`{name}` of its `env`"),
+        None => format!("its `{key}`"),
+    };
+    Err(StepError::LongScript { cause })
+}
+
 fn passes(machine: &Machine, step: &Ensure) -> Result<bool, StepError> {
+    check_length(step, "test", &step.test)?;
     let result = Program::new(test_command(machine, step), COMMAND_TIMEOUT).without_output().run_blocking();
     let finished = result.map_err(|error| StepError::Program { program: SHELL.to_owned(), source: error.into() })?;
     if let End::Code(code) = finished.end

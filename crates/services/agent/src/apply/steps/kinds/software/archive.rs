@@ -36,7 +36,8 @@ impl Applies for Archive {
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
         take_over(context)?;
-        let script = r#"exec tar --extract --no-same-owner --strip-components="$0" --file "$1" --directory "$2""#;
+        // In `--directory`, tar would take a backslash for the start of an escape sequence.
+        let script = r#"cd "$2" && exec tar --extract --no-same-owner --strip-components="$0" --file "$1""#;
         let unpacker = subprocess::command(Path::new(SHELL), &["-c", script, &self.strip.to_string()]);
         Installation {
             item: self.item(),

@@ -24,7 +24,8 @@ if [ "$form" = archive ] && [ "$(od -An -N4 -tx1 "$download")" = ' 50 4b 03 04' 
 else
     names() { tar --list --absolute-names --file "$download"; }
     contents() { tar --extract --to-stdout --file "$download"; }
-    extract() { tar --extract --no-same-owner --strip-components="$value" --file "$download" --directory "$folder"; }
+    # In `--directory`, tar would take a backslash for the start of an escape sequence.
+    extract() (cd "$folder" && tar --extract --no-same-owner --strip-components="$value" --file "$download")
 fi
 
 if [ "$form" = archive ]; then
