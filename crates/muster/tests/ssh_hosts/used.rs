@@ -42,7 +42,7 @@ fn only_what_the_plan_shows_is_changed_and_all_of_it_is_undone() {
         "/etc/fstab on web-1: gets the line memory /srv/new/tmp tmpfs",
     ];
     assert_says(&plan, &expected);
-    assert!(!["/etc/shadow", "new user", "group faculty"].iter().any(|text| plan.stdout.contains(text)), "{plan}");
+    assert!(!["/etc/shadow", "new user", "new group"].iter().any(|text| plan.stdout.contains(text)), "{plan}");
     lab.muster("up").success();
     assert_eq!((on_host(ACCESS), on_host("cat /etc/shadow")), (access, shadow));
     assert_eq!(on_host("cat /etc/site.conf; stat -c ' %u:%g' /etc/same"), "new 70001:70002\n");
