@@ -73,7 +73,7 @@ codes! {
     TEMPLATE_UNDEFINED = "M0402": "A template uses an undefined variable.";
     TEMPLATE_FAILED = "M0403": "A template could not be rendered.";
     TEMPLATE_FUNCTION = "M0404": "A template calls an unknown function, filter or test.";
-    TEMPLATE_ENDLESS = "M0405": "A template exceeded the limit on execution steps or on output size.";
+    TEMPLATE_ENDLESS = "M0405": "A template exceeded the limit on execution steps, on nesting, or on output size.";
     TEMPLATE_REFUSED = "M0406": "A template rejected its input by calling `fail`; the message is the template's own.";
     TEMPLATE_OWNER = "M0407": "It is ambiguous whether a template in a cloud-config is for Muster or for another program.";
 

@@ -3,7 +3,8 @@
 #[path = "common/render.rs"]
 mod common;
 
-use muster_doc::template::{Templates, to_value};
+use muster_doc::template::jinja::Jinja;
+use muster_doc::template::{Templates, Value, included, to_value};
 use muster_doc::{Node, SourceMap, emit, parse};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -191,5 +192,73 @@ proptest! {
         text in "(\\{\\{|\\}\\}|\\{%|%\\}|\\{#|#\\}| (if|for|raw|endraw|set|x|vars.name|in) |[-+ |'=()]|\n|\\PC){0,16}"
     ) {
         check_template(&text);
+    }
+}
+
+/// Templates with a chain of this length, of each kind on which the engine recurses.
+fn chains(length: usize) -> Vec<String> {
+    let chain = |first: &str, link: &str, last: &str| format!("{first}{}{last}", link.repeat(length));
+    vec![
+        chain("{{ 1", " + 1", " }}"),
+        chain("{{ vars", " ~ 'a'", " }}"),
+        chain("{{ 1", "or 1", " }}"),
+        chain("{{ ", "not ", "1 }}"),
+        chain("{{ ", "- ", "1 }}"),
+        chain("{{ 1", " if 1", " }}"),
+        chain("{{ 1", " if 0 else 1", " }}"),
+        chain("{{ 1", " is defined", " }}"),
+        chain("{% if 0 %}", "{%elif(0)%}{% if 1 %}{% endif %}", "{% endif %}"),
+        chain("{% for ", "(", "a") + &chain("", ")", " in [] %}{% endfor %}"),
+    ]
+}
+
+#[test]
+fn a_template_that_is_nested_too_deeply_is_refused_at_its_place() {
+    let jinja = Jinja::new(|_| ());
+    let mut templates = chains(10_001);
+    templates.extend([" | string", ".a", "[0]", "()"].map(|link| format!("{{{{ vars{} }}}}", link.repeat(501))));
+    templates.push(format!("{{{{ {}", format!("{}(", "not ".repeat(400)).repeat(70)));
+    templates.push(format!("{{{{ {}1{} }}}}", "(".repeat(70), format!("{})", " + 1".repeat(400)).repeat(70)));
+    for template in templates {
+        let (sources, result) = render(&format!("a: |\n  first\n  {template}\n"));
+        let found = &result.unwrap_err()[0];
+        assert!(found.message.contains("nested too deeply"), "{template:.40}: {}", found.message);
+        let span = found.span.unwrap();
+        assert!(span.start > 500 && span.end <= sources.text(span.source).len(), "{template:.40}");
+
+        let error = jinja.render(&format!("first\n{template}"), &Value::UNDEFINED).unwrap_err();
+        assert!(error.to_string().contains("in line 2, the template is nested too deeply"), "{template:.40}");
+    }
+}
+
+#[test]
+fn long_chains_below_the_limit_need_no_large_stack_of_the_caller() {
+    let jinja = Jinja::new(|_| ());
+    for template in chains(9_990) {
+        jinja.render(&template, &Value::UNDEFINED).unwrap();
+    }
+}
+
+#[test]
+fn lists_texts_and_comments_of_any_length_are_not_nested() {
+    let sum = " + 1".repeat(10_001);
+    assert_eq!(text(&format!("{{{{ [{}] | length }}}}.", "-1, ".repeat(10_001))), "10001.");
+    assert_eq!(text(&format!("{{{{ '{sum}' | length }}}}{{# {{{{ {sum} #}}")), "40004");
+    assert_eq!(text(&format!("{{% raw %}}{{{{{sum}{{% endraw %}}")), format!("{{{{{sum}"));
+    assert_eq!(text(&format!("{}.", "{% if 0 %}{% elif 0 %}{% endif %}".repeat(10_001))), ".");
+}
+
+#[test]
+fn an_included_file_that_is_nested_too_deeply_is_named() {
+    let jinja = Jinja::new(|environment| {
+        environment.set_loader(|name| {
+            let (kind, length) = name.split_once(' ').unwrap();
+            included(name, chains(length.parse().unwrap()).swap_remove(kind.parse().unwrap())).map(Some)
+        });
+    });
+    for kind in 0..chains(0).len() {
+        let include = |length| jinja.render(&format!("{{% include '{kind} {length}' %}}"), &Value::UNDEFINED);
+        include(490).unwrap();
+        assert!(include(501).unwrap_err().to_string().contains(&format!("line 1 of the included file `{kind} 501`")));
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
 use muster_doc::template::{
-    Environment, Object, TemplateError, TemplateErrorKind, UndefinedBehavior, Value, is_template,
+    Environment, Object, TemplateError, TemplateErrorKind, UndefinedBehavior, Value, is_template, parse,
 };
 
 use crate::model::{Inventory, VAULT};
@@ -74,11 +74,11 @@ impl Scope {
             _ if !is_template(text) => Ok(text.to_owned()),
             _ if self.depth == DEPTH_MAX || failure.get().is_some() => Err(format!("`{text}` refers to itself")),
             _ => {
-                let filled =
-                    environment.render_str(text, Value::from_object(Self { depth: self.depth + 1, ..self.clone() }));
+                let scope = Value::from_object(Self { depth: self.depth + 1, ..self.clone() });
+                let filled = parse(environment, text).and_then(|template| template.render(scope));
                 let filled = filled.map_err(|error| {
                     format!(
-                        "cannot evaluate `{text}`: {}",
+                        "cannot evaluate `{text:.200}`: {}",
                         error.detail().map_or_else(|| error.kind().to_string(), str::to_owned)
                     )
                 });

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base64::Engine as _;
-use muster_doc::template::Value;
 use muster_doc::template::jinja::{Jinja, printed};
+use muster_doc::template::{Value, included};
 use muster_doc::{Diagnostic, Node, SourceMap, Tree, codes, emit, parse};
 
 use crate::functions::{FunctionData, Set, functions};
@@ -114,7 +114,7 @@ impl Context {
 /// The template engine for an implementation.
 pub(crate) fn jinja(lookup: Arc<dyn Lookup>) -> Jinja {
     Jinja::new(|environment| {
-        environment.set_loader(move |name| Ok(lookup.include(name)));
+        environment.set_loader(move |name| lookup.include(name).map(|text| included(name, text)).transpose());
         environment.add_filter("b64encode", |text: &str| base64::engine::general_purpose::STANDARD.encode(text));
     })
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use minijinja::value::{Value, ValueKind};
 use minijinja::{Error, ErrorKind};
 
+use super::depth::{self, TooDeep};
 use super::tags::Source;
 use crate::{Diagnostic, OffsetMap, Situation, SourceMap, Span, Tree, codes, suggest};
 
@@ -24,7 +25,8 @@ impl TemplateOrigin<'_> {
     fn range(&self, error: &Error) -> Option<Range<usize>> {
         let text = self.text();
         let original = |at: usize| self.source.map_or(at, |source| source.original(at));
-        let range = error.range().map(|range| original(range.start)..original(range.end))?;
+        let range = cause::<TooDeep>(error).map(|too_deep| too_deep.at..too_deep.at).or_else(|| error.range())?;
+        let range = original(range.start)..original(range.end);
         // The engine counts bytes, and may end in the middle of a character.
         let floor = |at: usize| (0..=at).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         let ceil = |at: usize| (at..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
@@ -70,6 +72,9 @@ pub(super) fn diagnostic(
     }
     if let Some(Hinted { message, hint }) = cause(error) {
         return Diagnostic::error(codes::TEMPLATE_FAILED, message, hint).at(span, label);
+    }
+    if let Some(too_deep) = cause::<TooDeep>(error) {
+        return Diagnostic::error(codes::TEMPLATE_ENDLESS, too_deep.to_string(), depth::HINT).at(span, label);
     }
 
     let detail = innermost(error);

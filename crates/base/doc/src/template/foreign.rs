@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use minijinja::Environment;
 
 use super::code::{is_name, tokens, without_slices};
-use super::tags::{Kind, source, tags};
+use super::depth;
+use super::tags::{DELIMITERS, Kind, source, tags};
 use crate::suggest;
 
 /// The names that are defined in our templates.
@@ -43,19 +44,24 @@ pub(super) enum VariableText {
     Invalid,
 }
 
-/// The text whose variables are listed. `minijinja` overlooks those that are sliced.
-fn analysed(text: &str) -> String {
+/// The variables that a template uses, or `None` if it is invalid. With `has_members`, they are paths such as `vars.port`.
+fn variables(text: &str, environment: &Environment<'_>, has_members: bool) -> Option<HashSet<String>> {
+    let whole = source(text).text;
+    depth::check(&whole, DELIMITERS).ok()?;
+
+    // `minijinja` overlooks the variables that are sliced.
     let sliced =
         tags(text).into_iter().map(|tag| tag.code(text)).filter(|code| code.contains('[') && code.contains(':'));
-    sliced.fold(source(text).text, |whole, code| whole.replace(code, &without_slices(code)))
+    let whole = sliced.fold(whole, |whole, code| whole.replace(code, &without_slices(code)));
+    let list = || Ok(environment.template_from_named_str("text", &whole)?.undeclared_variables(has_members));
+    depth::parsing(&whole, DELIMITERS, list).ok()
 }
 
 impl Names {
     pub(super) fn in_variable(&self, text: &str, environment: &Environment<'_>) -> VariableText {
-        let parsed =
-            environment.template_from_named_str("text", &analysed(text)).map(|it| it.undeclared_variables(false));
+        let parsed = variables(text, environment, false);
         let is_named = tags(text).iter().any(|tag| tag.kind != Kind::Comment && self.is_named(tag.code(text)));
-        let Ok(used) = parsed else { return if is_named { VariableText::Invalid } else { VariableText::Theirs } };
+        let Some(used) = parsed else { return if is_named { VariableText::Invalid } else { VariableText::Theirs } };
 
         // Ansible has `groups`, too.
         let is_named = is_named && used.iter().any(|name| name != "groups");
@@ -74,9 +80,7 @@ impl Names {
         if tags.iter().all(|tag| tag.kind == Kind::Comment) {
             return Owner::Theirs;
         }
-        let Ok(template) =
-            environment.template_from_named_str("text", &analysed(text)).map(|t| t.undeclared_variables(true))
-        else {
+        let Some(template) = variables(text, environment, true) else {
             // If it contains one of our names, the syntax error must be reported.
             let is_ours = tags.iter().any(|tag| self.is_named(tag.code(text)));
             return if is_ours { Owner::Ours } else { Owner::Theirs };

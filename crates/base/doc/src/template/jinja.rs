@@ -13,7 +13,7 @@ use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
 use super::fault::error_with_hint;
 use super::fault::{self, TemplateOrigin};
 use super::value::number;
-use super::{Bounded, FUEL, layout};
+use super::{Bounded, FUEL, depth, layout};
 use crate::{Diagnostic, SourceMap, Tree};
 
 /// Deepest nesting that is printed.
@@ -84,7 +84,7 @@ impl Jinja {
     /// Renders a text and keeps a newline at its end.
     pub fn render(&self, source: &str, context: &Value) -> Result<Rendering, Error> {
         let mut bounded = Bounded(Vec::new());
-        let template = self.environment.template_from_named_str("template", source)?;
+        let template = depth::parse(&self.environment, source)?;
         let captured = template.render_captured_to(context.clone(), &mut bounded)?;
         let state = captured.state();
         let sets = state.exports().into_iter();

@@ -5,6 +5,7 @@
 //! list; anything else becomes a string. `docs/concepts/templates.md` explains the rule to users; `tags` defines what a tag is.
 
 mod code;
+mod depth;
 mod fault;
 mod foreign;
 pub mod jinja;
@@ -24,6 +25,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, escape_formatter};
 
 pub use code::{code, first_word, is_name, raw_end, tokens};
+pub use depth::{included, parse};
 pub use fault::error_with_hint;
 pub use foreign::Names;
 pub use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, Rest, Value, ValueKind};
@@ -44,6 +46,9 @@ const FUEL: u64 = 2_000_000;
 
 /// Largest output of one template, in bytes.
 const OUTPUT_BYTES_MAX: usize = 8 << 20;
+
+/// Limit for all that is read or rendered for one node, in bytes. It is counted meanwhile, so that memory does not run out.
+pub const RENDERED_BYTES_MAX: usize = 64 << 20;
 
 thread_local! {
     /// The value of a scalar that consists of one expression, as the formatter received it.
@@ -107,6 +112,13 @@ struct Reader<'a> {
     /// Set if the tree may contain templates of other programs.
     names: Option<&'a Names>,
     is_variable: bool,
+    diagnostics: Vec<Diagnostic>,
+}
+
+/// Collects the results of rendering a tree.
+#[derive(Default)]
+struct Output {
+    bytes: usize,
     diagnostics: Vec<Diagnostic>,
 }
 
@@ -216,7 +228,8 @@ impl Templates {
         let is_folded = reader.is_variable && is_whole_expression(text.trim_end());
         let text = if is_folded { text.trim_end() } else { text };
         let source = tags::source(text);
-        if let Err(error) = self.environment.add_template_owned(template.clone(), source.text.clone()) {
+        let add = || self.environment.add_template_owned(template.clone(), source.text.clone());
+        if let Err(error) = depth::parsing(&source.text, tags::DELIMITERS, add) {
             let place = TemplateOrigin { leaf: tree, source: Some(&source) };
             reader.diagnostics.push(fault::diagnostic(&error, place, reader.sources, None));
             return None;
@@ -263,17 +276,17 @@ impl Templates {
 
     /// Renders a tree that this `Templates` has prepared. Reports every scalar that fails.
     pub fn render(&self, prepared: &Prepared, context: &Value, sources: &SourceMap) -> Result<Tree, Vec<Diagnostic>> {
-        let mut diagnostics = Vec::new();
-        let tree = self.render_part(&prepared.part, context, sources, &mut diagnostics);
-        if diagnostics.is_empty() { Ok(tree) } else { Err(diagnostics) }
+        let mut out = Output::default();
+        let tree = self.render_part(&prepared.part, context, sources, &mut out);
+        if out.diagnostics.is_empty() { Ok(tree) } else { Err(out.diagnostics) }
     }
 
     /// The same, with null in the place of each scalar that fails.
     pub fn render_partly(&self, prepared: &Prepared, context: &Value, sources: &SourceMap) -> Tree {
-        self.render_part(&prepared.part, context, sources, &mut Vec::new())
+        self.render_part(&prepared.part, context, sources, &mut Output::default())
     }
 
-    fn render_part(&self, part: &Part, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Tree {
+    fn render_part(&self, part: &Part, context: &Value, sources: &SourceMap, out: &mut Output) -> Tree {
         match part {
             Part::Fixed(tree) => tree.clone(),
             Part::Leaf(leaf) => self.render_leaf(leaf, context, sources, out),
@@ -290,7 +303,7 @@ impl Templates {
                         let message = format!("duplicate key `{}` after rendering", key.text);
                         let hint = "change the templates so that the two keys differ";
                         let found = Diagnostic::error(codes::YAML_DUPLICATE_KEY, message, hint);
-                        out.push(found.at(key.span, "again here").related(first.span, "first here"));
+                        out.diagnostics.push(found.at(key.span, "again here").related(first.span, "first here"));
                     } else {
                         rendered.push((key, value));
                     }
@@ -300,7 +313,7 @@ impl Templates {
         }
     }
 
-    fn render_name(&self, name: &Name, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Key {
+    fn render_name(&self, name: &Name, context: &Value, sources: &SourceMap, out: &mut Output) -> Key {
         match name {
             Name::Fixed(key) => key.clone(),
             Name::Leaf(leaf) => {
@@ -310,7 +323,7 @@ impl Templates {
         }
     }
 
-    fn render_leaf(&self, leaf: &Leaf, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Tree {
+    fn render_leaf(&self, leaf: &Leaf, context: &Value, sources: &SourceMap, out: &mut Output) -> Tree {
         SEEN.with_borrow_mut(|seen| *seen = None);
         let Some(text) = self.text(leaf, context, sources, out) else { return Tree::null(leaf.tree.span) };
         let seen = SEEN.with_borrow_mut(Option::take);
@@ -324,13 +337,20 @@ impl Templates {
         Tree { node: Node::Scalar(Scalar { text, style }), span: leaf.tree.span }
     }
 
-    fn text(&self, leaf: &Leaf, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Option<String> {
+    fn text(&self, leaf: &Leaf, context: &Value, sources: &SourceMap, out: &mut Output) -> Option<String> {
+        if out.bytes > RENDERED_BYTES_MAX {
+            return None;
+        }
         let mut bounded = Bounded(Vec::new());
         let template = self.environment.get_template(&leaf.template);
         match template.and_then(|template| template.render_captured_to(context.clone(), &mut bounded).map(drop)) {
-            Ok(()) => Some(String::from_utf8_lossy(&bounded.0).into_owned()),
+            Ok(()) => {
+                out.bytes += bounded.0.len();
+                out.diagnostics.extend(check_rendered_bytes(out.bytes, leaf.tree.span).err());
+                Some(String::from_utf8_lossy(&bounded.0).into_owned())
+            }
             Err(error) => {
-                out.push(fault::diagnostic(&error, leaf.place(), sources, Some(context)));
+                out.diagnostics.push(fault::diagnostic(&error, leaf.place(), sources, Some(context)));
                 None
             }
         }
@@ -352,6 +372,16 @@ impl io::Write for Bounded {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// `bytes` counts all that has been rendered for a node, up to and including this place.
+pub fn check_rendered_bytes(bytes: usize, span: Span) -> Result<(), Diagnostic> {
+    if bytes <= RENDERED_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("the templates for one node give more than {} MiB", RENDERED_BYTES_MAX >> 20);
+    let hint = "let the nodes download large files with `url`, or create them with a command";
+    Err(Diagnostic::error(codes::YAML_TOO_LARGE, message, hint).at(span, "the limit is passed here"))
 }
 
 /// Whether a tree contains any template.

@@ -7,6 +7,7 @@
 use minijinja::syntax::SyntaxConfig;
 
 use super::code::{code, first_word, raw_end};
+use super::depth::{self, Delimiters};
 use super::numbers::{self, Addition};
 
 /// Keywords that may follow `{%` without a space. Anything else, as in `printf '{%s}'`, is text.
@@ -82,17 +83,21 @@ impl Source {
 }
 
 /// The delimiters that the engine looks for, each as long as the one in the template.
+pub(super) const DELIMITERS: Delimiters =
+    Delimiters { expression: ("\u{1}{", "}\u{1}"), block: ("\u{1}%", "%\u{1}"), comment: ("\u{1}#", "#\u{1}") };
+
 pub(super) fn syntax() -> Option<SyntaxConfig> {
+    let Delimiters { expression, block, comment } = DELIMITERS;
     let mut syntax = SyntaxConfig::builder();
-    syntax.variable_delimiters("\u{1}{", "}\u{1}").block_delimiters("\u{1}%", "%\u{1}");
-    syntax.comment_delimiters("\u{1}#", "#\u{1}").keep_trailing_newline(true).build().ok()
+    syntax.variable_delimiters(expression.0, expression.1).block_delimiters(block.0, block.1);
+    syntax.comment_delimiters(comment.0, comment.1).keep_trailing_newline(true).build().ok()
 }
 
 fn marks(kind: Kind) -> (&'static str, &'static str) {
     match kind {
-        Kind::Expression => ("\u{1}{", "}\u{1}"),
-        Kind::Block => ("\u{1}%", "%\u{1}"),
-        Kind::Comment => ("\u{1}#", "#\u{1}"),
+        Kind::Expression => DELIMITERS.expression,
+        Kind::Block => DELIMITERS.block,
+        Kind::Comment => DELIMITERS.comment,
     }
 }
 
@@ -175,7 +180,8 @@ pub(super) fn source(text: &str) -> Source {
         out.text.push_str(&code[..sign]);
         out.text.push_str(&text[tag.start - before..tag.start]);
         let code = &code[sign..];
-        let additions = if tag.kind == Kind::Comment { Vec::new() } else { numbers::additions(code) };
+        let is_calculated = tag.kind != Kind::Comment && !depth::is_too_deep(code);
+        let additions = if is_calculated { numbers::additions(code) } else { Vec::new() };
         let mut done = 0;
         for Addition { at, text } in additions {
             out.text.push_str(&code[done..at]);

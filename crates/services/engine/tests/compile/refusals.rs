@@ -1,6 +1,6 @@
 //! Tests the messages for mistakes in rules and features of recipes, and for settings that built-in recipes refuse.
 
-use super::common::{compile_beside, try_beside};
+use super::common::{compile_beside, compile_in, try_beside};
 
 const APP: &str = "cluster: shop\ngroups: { a: { recipe: app } }\n";
 const RULES: &str = "
@@ -99,4 +99,61 @@ fn settings_of_slurm_that_cannot_work_are_refused() {
     ] {
         assert_refused(&[], &SLURM.replace(right, wrong), message);
     }
+}
+
+/// The messages for a group with these `files`, after a script has prepared the folder of the cluster file.
+fn messages_for_files(script: &str, files: &str) -> String {
+    let folder = tempfile::tempdir().expect("a folder");
+    let prepared = std::process::Command::new("sh").args(["-ec", script]).current_dir(folder.path()).status();
+    assert!(prepared.expect("there is a shell").success());
+    let text = format!("cluster: shop\ngroups:\n  a:\n    files: {files}\n");
+    let Err(rejected) = compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local"]) else {
+        panic!("accepted: {script}")
+    };
+    let messages = rejected.diagnostics.iter().map(|found| format!("{}; {}\n", found.message, found.hint));
+    messages.collect::<Vec<_>>().concat()
+}
+
+#[test]
+fn a_tree_is_copied_completely_or_refused_with_the_cause() {
+    for (script, words) in [
+        (r#"touch "$(printf 'site/old/caf\351.html')""#, r"`site/old` cannot be copied: the name `caf\xe9.html` in it"),
+        (r#"mkdir "$(printf 'site/\344')""#, r"`site` cannot be copied: the name `\xe4` in it is not UTF-8"),
+        ("ln -s .. site/old/up", "`site/old/up` is a link to a folder that contains it"),
+        ("ln -s ../.. site/old/out", "`site/old/out` is a link to a folder that contains it"),
+        ("ln -s a site/b; ln -s b site/a", "`site/a` cannot be read: filesystem loop"),
+        ("ln -s gone site/a", "`site/a` cannot be read: it is a link to `gone`, which does not exist"),
+        ("mkdir -p site/$(seq -s / 17)", "`site` has more than 16 levels of folders"),
+        ("cd site; seq 2000 | xargs touch", "`site` has more than 2000 files"),
+        ("cd site; seq 1000 | xargs truncate -s 4000000", "the files of this group have more than 64 MiB"),
+    ] {
+        let script = format!("mkdir -p site/old; touch site/index.html; {script}");
+        let messages = messages_for_files(&script, "{ /srv/site: { source: site } }");
+        assert!(messages.contains(words) && messages.lines().count() == 1, "{script}: {messages}");
+    }
+}
+
+#[test]
+fn what_templates_give_is_counted_while_they_are_rendered() {
+    let each = r#"{ "/srv/{{ item }}": { source: big, each: "{{ range(2000) | list }}" } }"#;
+    let messages = messages_for_files("truncate -s 4000000 big", each);
+    assert!(messages.contains("the templates for one node give more than 64 MiB"), "{messages}");
+
+    let script = r#"mkdir site; for n in $(seq 1000); do echo '{{ "x" * 8000000 }}' > site/$n; done"#;
+    let messages = messages_for_files(script, "{ /srv/site: { template: site } }");
+    assert!(messages.contains("the templates for one node give more than 64 MiB"), "{messages}");
+}
+
+#[test]
+fn too_many_steps_are_named_by_their_kind() {
+    let users: Vec<String> = (0..2001).map(|number| format!("{{ name: u{number} }}")).collect();
+    let file = format!("cluster: shop\ngroups: {{ a: {{ cloud_init: {{ users: [{}] }} }} }}\n", users.join(", "));
+    assert_refused(&[], &file, "of them for users");
+}
+
+#[test]
+fn a_variable_that_no_program_can_get_is_named() {
+    let command = format!("{{ command: env, env: {{ BIG: {} }} }}", "x".repeat(150_000));
+    let document = muster_cloudinit::parse_document(&format!("runcmd: [{command}]")).unwrap();
+    assert!(document.warnings[0].message.starts_with("`BIG` has 147 KiB"), "{:?}", document.warnings);
 }

@@ -137,8 +137,12 @@ impl Target<'_> {
         };
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        let text = environment.render_str(template, values).map_err(|error| {
-            let line = error.line().map(|line| format!(":{line}")).unwrap_or_default();
+        let text = muster_doc::template::parse(&environment, template).and_then(|parsed| parsed.render(values));
+        let text = text.map_err(|error| {
+            let Some(line) = error.line().map(|line| format!(":{line}")) else {
+                return failed(format!("{file}: {}", error.detail().unwrap_or("it cannot be rendered")))
+                    .hint("simplify the template");
+            };
             failed(format!("{file}{line}: {}", error.kind())).hint(
                 "a template has `name`, `mac`, `address`, `netmask`, `gateway`, `dns`, `join`, and `disk` if the host has \
                  that key; enclose other braces in `{% raw %}` and `{% endraw %}`",

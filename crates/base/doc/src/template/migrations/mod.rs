@@ -6,7 +6,7 @@
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, Value};
 
-use super::{Prepared, SEEN, Templates, is_whole_expression, new_environment, value};
+use super::{Prepared, SEEN, Templates, depth, is_whole_expression, new_environment, value};
 use crate::{Key, Node, Scalar, Style, Tree, scalar};
 
 impl Templates {
@@ -24,7 +24,7 @@ fn environment(configure: fn(&mut Environment<'static>)) -> Environment<'static>
 
 fn render(tree: &Tree, environment: &Environment<'_>, context: &Value) -> Option<Tree> {
     let is_template = |text: &str| text.contains("{{") || text.contains("{%");
-    let text = |text: &str| environment.template_from_named_str("text", text).ok()?.render(context.clone()).ok();
+    let text = |text: &str| depth::parse(environment, text).ok()?.render(context.clone()).ok();
     let node = match &tree.node {
         Node::Scalar(written) if is_template(&written.text) => {
             SEEN.with_borrow_mut(|seen| *seen = None);

@@ -361,11 +361,7 @@ impl GroupBuilder<'_, '_> {
     /// Reads the keys that it has in common with recipes, and decides their conditions.
     fn own_pieces(&mut self, spec: &GroupSpec, given: &mut FromRecipes) -> Vec<Piece> {
         let mut found = Findings { templates: true, ..Findings::default() };
-        let roles = muster_recipe::read_group(
-            &spec.node_settings,
-            &mut BesideFile { loader: self.loader, sources: self.sources },
-            &mut found,
-        );
+        let roles = BesideFile::read_group(self.loader, self.sources, &spec.node_settings, &mut found);
         self.diagnostics.append(&mut found.diagnostics);
         given.add_data_of_group(&roles);
         let changed = roles.iter().flat_map(|role| &role.files).filter(|file| file.changed_by_commands);

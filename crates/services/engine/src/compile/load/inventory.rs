@@ -270,14 +270,15 @@ impl Files for Below<'_> {
             Ok(content) => {
                 self.hash.borrow_mut().update(Sha256::new_with_prefix(path).chain_update(content).finalize());
             }
-            Err(Unreadable::Missing) => {}
+            Err(Unreadable::Missing | Unreadable::NoTarget(_)) => {}
             Err(reason) => drop(self.unreadable.replace(Some(format!("{path} cannot be read: {reason}")))),
         }
         found.ok()
     }
 
     fn list(&self, folder: &str) -> Option<Vec<String>> {
-        list_folder(&self.folder.join(folder))
+        let names = list_folder(&self.folder.join(folder))?;
+        names.map_err(|reason| self.unreadable.replace(Some(format!("{folder} cannot be read: {reason}")))).ok()
     }
 }
 

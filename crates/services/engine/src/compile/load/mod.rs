@@ -8,6 +8,7 @@ mod tables;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -120,7 +121,7 @@ impl<'a> Loader<'a> {
     /// Reads a file that the cluster file names.
     fn bytes(&self, path: &Spanned<String>, out: &mut Vec<Diagnostic>) -> Option<Vec<u8>> {
         let full: PathBuf = self.folders.of(path.span).join(&path.value);
-        let reason = match read_bounded(&full) {
+        let reason = match read_limited(&full) {
             Ok(Some(bytes)) => {
                 self.add_to_hash(&path.value, &bytes);
                 return Some(bytes);
@@ -134,7 +135,11 @@ impl<'a> Loader<'a> {
             Err(reason) => reason,
         };
         let message = format!("`{}` cannot be read: {reason}", path.value);
-        let hint = "write a path relative to the folder of the file that names it, or an absolute path";
+        let hint = if matches!(reason, Unreadable::NoTarget(_)) {
+            "correct the link, or remove it; Muster copies what a link leads to"
+        } else {
+            "write a path relative to the folder of the file that names it, or an absolute path"
+        };
         out.push(Diagnostic::error(codes::FILE_MISSING, message, hint).at(path.span, "refers to a file"));
         None
     }
@@ -330,6 +335,8 @@ pub fn read_bounded(path: &Path) -> Result<Option<Vec<u8>>, String> {
 enum Unreadable {
     #[error("there is no such file")]
     Missing,
+    #[error("it is a link to `{}`, which does not exist", .0.display())]
+    NoTarget(PathBuf),
     #[error("it is not a regular file")]
     NotRegular,
     #[error("it is too large")]
@@ -344,7 +351,10 @@ fn read_limited(path: &Path) -> Result<Option<Vec<u8>>, Unreadable> {
         kind => Unreadable::Io(kind),
     };
     let path = &reachable(path).map_err(reason)?;
-    let metadata = fs_err::metadata(path).map_err(reason)?;
+    let metadata = path.metadata().map_err(|error| match fs_err::read_link(path) {
+        Ok(target) if error.kind() == io::ErrorKind::NotFound => Unreadable::NoTarget(target),
+        _ => reason(error),
+    })?;
     if !metadata.is_file() {
         return Err(Unreadable::NotRegular);
     }
@@ -357,9 +367,22 @@ fn read_limited(path: &Path) -> Result<Option<Vec<u8>>, Unreadable> {
 }
 
 /// The names in a folder that a cluster refers to; `None` if it is not a folder. Respects `within`.
-fn list_folder(path: &Path) -> Option<Vec<String>> {
-    let entries = fs_err::read_dir(reachable(path).ok()?).ok()?;
-    Some(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
+fn list_folder(path: &Path) -> Option<Result<Vec<String>, Unlisted>> {
+    let path = reachable(path).ok().filter(|path| path.is_dir())?;
+    let unreadable = |error: io::Error| Unlisted::Io(error.kind());
+    let name = |entry: io::Result<fs_err::DirEntry>| {
+        entry.map_err(unreadable)?.file_name().into_string().map_err(Unlisted::Name)
+    };
+    Some(fs_err::read_dir(path).map_err(unreadable).and_then(|entries| entries.map(name).collect()))
+}
+
+/// Why the list of a folder would be incomplete.
+#[derive(Debug, thiserror::Error)]
+enum Unlisted {
+    #[error("the name `{}` in it is not UTF-8", .0.as_encoded_bytes().escape_ascii())]
+    Name(OsString),
+    #[error("{0}")]
+    Io(io::ErrorKind),
 }
 
 /// The files of a recipe, by path.
@@ -427,7 +450,7 @@ fn read_folder(folder: &Path, prefix: &str, depth: usize, files: &mut BTreeMap<S
     }
     for entry in fs_err::read_dir(folder).map_err(|error| error.to_string())? {
         let entry = entry.map_err(|error| error.to_string())?;
-        let Ok(name) = entry.file_name().into_string() else { return Err("a file name is not UTF-8".to_owned()) };
+        let name = entry.file_name().into_string().map_err(|name| Unlisted::Name(name).to_string())?;
         if name.starts_with('.') || name.ends_with('~') {
             continue;
         }
@@ -439,7 +462,8 @@ fn read_folder(folder: &Path, prefix: &str, depth: usize, files: &mut BTreeMap<S
         if files.len() >= RECIPE_FILES_MAX {
             return Err(format!("it has more than {RECIPE_FILES_MAX} files"));
         }
-        let bytes = read_bounded(&path)?.ok_or_else(|| format!("`{prefix}{name}` is too large"))?;
+        let bytes = read_bounded(&path).map_err(|reason| format!("`{prefix}{name}`: {reason}"))?;
+        let bytes = bytes.ok_or_else(|| format!("`{prefix}{name}` is too large"))?;
         let name = format!("{prefix}{name}");
         let shown = format!("`{name}`");
         // The other files may be copied to nodes.

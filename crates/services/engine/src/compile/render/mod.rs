@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use muster_api::{Check, CheckKind, MysqlLogin, Origins};
 use muster_doc::read::Findings;
-use muster_doc::template::{Prepared, Value, recording};
+use muster_doc::template::{Prepared, Value, check_rendered_bytes, recording};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
 use muster_recipe::System;
 use muster_spec::{HealthSpec, MysqlDatabase, OutsideSpec, read_health};
@@ -235,11 +235,16 @@ impl Compiled {
         }
         let index = group.index_of(name);
         let mut parts = Vec::new();
+        let mut bytes = 0;
         for part in group.parts(index) {
-            match render(part) {
-                Ok(trees) => parts.extend(trees),
-                Err(mut found) => out.append(&mut found),
+            let trees = render(part).map_err(|found| out.extend(found)).unwrap_or_default();
+            bytes += trees.iter().map(parts::bytes_of).sum::<usize>();
+            if let Err(found) = check_rendered_bytes(bytes, trees.last().map_or(span, |tree| tree.span)) {
+                out.push(found);
+                parts.clear();
+                break;
             }
+            parts.extend(trees);
         }
         for part in parts {
             merged = merge::merge(merged, part, out);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_cloudinit::{STEPS_MAX, full_unit_name, plain_path};
-use muster_doc::template::{Value, to_value};
+use muster_doc::template::{Value, check_rendered_bytes, to_value};
 use muster_doc::{Diagnostic, Node, Tree, codes};
 
 use super::derived::{noting_secrets, with_other_secrets};
@@ -69,6 +69,7 @@ impl Compiled {
 
         let mut names = BTreeSet::new();
         let mut trees = Vec::new();
+        let mut bytes = 0;
         let with_item = |value| Value::from_object(WithName { scope: scope.clone(), name: "item", value });
         for (position, value) in items.into_iter().enumerate() {
             let other_item = other_items.as_ref().map(|items| items.get(position).cloned().unwrap_or_default());
@@ -79,6 +80,8 @@ impl Compiled {
                         "use `item` in the key, and make the items differ",
                     ));
                 }
+                bytes += bytes_of(&tree);
+                check_rendered_bytes(bytes, list.span).map_err(|found| vec![found])?;
                 trees.push(tree);
             }
         }
@@ -96,6 +99,16 @@ pub(in crate::compile) fn shaped(part: &Part, mut tree: Tree) -> Result<Vec<Tree
             }
             Ok(vec![tree])
         }
+    }
+}
+
+/// The length of all its texts.
+pub(super) fn bytes_of(tree: &Tree) -> usize {
+    match &tree.node {
+        Node::Null => 0,
+        Node::Scalar(scalar) => scalar.text.len(),
+        Node::Seq(items) => items.iter().map(bytes_of).sum(),
+        Node::Map(entries) => entries.iter().map(|(key, value)| key.text.len() + bytes_of(value)).sum(),
     }
 }
 
