@@ -97,7 +97,7 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     // A home that is a link is refused, and that of a former user is no longer exported.
     as_root(&sandbox, "head-1", "mkdir /srv/guest; ln -s /srv/guest /home/guest").success();
     assert_says(
-        &up(&sandbox, &file.replace("tutor, uid: 2002", "guest, uid: 2003")).exits(1).unwrapped(),
+        &up(&sandbox, &file.replace("tutor, uid: 2002", "guest, uid: 2103")).exits(1).unwrapped(),
         "/home/guest is a link",
     );
     up(&sandbox, &file.replace("- { name: tutor", "# { name: tutor")).success();
