@@ -107,7 +107,7 @@ async fn strangers_do_not_get_past_the_handshake() {
     let running_expired = expired.start();
     expired.enrol(&expired.client(running_expired.address)).await.unwrap();
     refused = expired.client_as(&expired_world, running_expired.address, Limits::default()).status().await.unwrap_err();
-    assert!(is_rejection(&refused), "{refused:?}");
+    assert!(matches!(refused, TransportError::Handshake { source: HandshakeFailure::Clock, .. }), "{refused:?}");
     running.stop().await;
     running_expired.stop().await;
 }
