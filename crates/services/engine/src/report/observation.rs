@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use muster_api::{Difference, OBSERVE, ObserveRequest, Observed};
-use muster_cloudinit::{Grant, Step, StepKind};
+use muster_cloudinit::{Grant, LineFile, Step, StepKind};
 use muster_plan::Verb;
 use muster_types::{NodeName, Redacted};
 
@@ -124,7 +124,8 @@ impl Comparison<'_> {
                 continue;
             };
             for rule in &lines.rules {
-                match rule.apply(&file.content, None, &[]) {
+                let changes = LineFile::new(&file.content).apply(std::slice::from_ref(rule), &[None]);
+                match changes.map(|mut changes| changes.remove(0)) {
                     Err(error) => say(format!("refused: {error}")),
                     Ok(change) if change.removed == change.added => {}
                     Ok(_) if file.mode & 0o004 == 0 => {
