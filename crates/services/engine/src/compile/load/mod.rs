@@ -13,13 +13,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
+use muster_built_in_recipes as built_in_recipes;
 use muster_doc::read::is_template;
 use muster_doc::{Diagnostic, Node, Scalar, SourceMap, Span, Spanned, Style, Tree, codes, decode_source, suggest};
 use muster_provider::HostFolder;
 use muster_recipe::Recipe;
 use muster_spec::MountSpec;
 use muster_types::text;
-use rust_embed::RustEmbed;
 use sha2::{Digest as _, Sha256};
 
 use super::layers::Folders;
@@ -34,10 +34,6 @@ const RECIPE_DEPTH_MAX: usize = 4;
 
 /// The folder for recipes next to the cluster file.
 const RECIPES: &str = "recipes";
-
-#[derive(RustEmbed)]
-#[folder = "$CARGO_MANIFEST_DIR/../../../recipes"]
-struct BuiltIn;
 
 /// Reads files relative to the folder of the file that refers to them.
 pub(super) struct Loader<'a> {
@@ -414,7 +410,7 @@ pub(super) fn recipe_folder(folder: &Path, name: &str) -> Result<Option<RecipeFo
 pub(super) fn recipe_names(folder: &Path) -> BTreeSet<String> {
     let beside = fs_err::read_dir(folder.join(RECIPES)).into_iter().flatten().flatten();
     let beside = beside.filter(|entry| entry.path().is_dir()).filter_map(|entry| entry.file_name().into_string().ok());
-    let built_in = BuiltIn::iter().filter_map(|path| path.split_once('/').map(|(name, _)| name.to_owned()));
+    let built_in = built_in_recipes::paths().filter_map(|path| path.split_once('/').map(|(name, _)| name.to_owned()));
     beside.filter(|name| !name.starts_with('.')).chain(built_in).collect()
 }
 
@@ -422,8 +418,8 @@ pub(super) fn recipe_names(folder: &Path) -> BTreeSet<String> {
 fn with_borrowed(mut files: BTreeMap<String, String>) -> BTreeMap<String, String> {
     let main = files.get("recipe.yaml").cloned().unwrap_or_default();
     for word in main.split(|letter: char| letter.is_whitespace() || ",}\"'".contains(letter)) {
-        let file = word.strip_prefix("built-in/").filter(|path| !path.contains("..")).and_then(BuiltIn::get);
-        if let Some(text) = file.and_then(|file| String::from_utf8(file.data.into_owned()).ok()) {
+        let path = word.strip_prefix("built-in/").filter(|path| !path.contains(".."));
+        if let Some(text) = path.and_then(built_in_recipes::text) {
             files.entry(word.to_owned()).or_insert(text);
         } else if word == "built-in/host.sh" {
             files.entry(word.to_owned()).or_insert_with(|| muster_cloudinit::host::script(""));
@@ -434,12 +430,8 @@ fn with_borrowed(mut files: BTreeMap<String, String>) -> BTreeMap<String, String
 
 fn built_in(name: &str) -> BTreeMap<String, String> {
     let prefix = format!("{name}/");
-    let paths = BuiltIn::iter().filter(|path| path.starts_with(&prefix));
-    let files = paths.filter_map(|path| {
-        let file = BuiltIn::get(&path)?;
-        let text = String::from_utf8(file.data.into_owned()).ok()?;
-        Some((path[prefix.len()..].to_owned(), text))
-    });
+    let files = built_in_recipes::paths()
+        .filter_map(|path| Some((path.strip_prefix(&prefix)?.to_owned(), built_in_recipes::text(path)?)));
     files.collect()
 }
 
