@@ -11,6 +11,8 @@ const FOLD: &[&str] = &["-Wl,--icf=all"];
 /// Tests start the debug build thousands of times, and relocating it would take half of each start. With `-static`
 /// instead of the second option, each backtrace would first sort the unwind tables.
 const FIXED_ADDRESS: &[&str] = &["-no-pie", "-Wl,--no-dynamic-linker"];
+/// Lets the kernel map the debug build with huge pages, which saves most page faults of each start.
+const HUGE_PAGES: &[&str] = &["-Wl,-z,max-page-size=0x200000"];
 /// The linker script that leaves out the unwind tables.
 const NO_UNWINDING: &str = "no-unwinding.ld";
 /// Stores the relocations as a bitmap instead of a table.
@@ -24,6 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let is_static = var("CARGO_ENCODED_RUSTFLAGS")?.contains("+crt-static");
     if is_static && var("PROFILE")? == "debug" {
         link_with(FIXED_ADDRESS)?;
+        link_with(HUGE_PAGES)?;
     } else if is_static {
         link_with(&["-T", &format!("{}/{NO_UNWINDING}", var("CARGO_MANIFEST_DIR")?)])?;
         if libc_unpacks_relocations()? {

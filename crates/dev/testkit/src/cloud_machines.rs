@@ -133,14 +133,7 @@ impl CloudMachines {
     pub fn image_with_program(&self, name: &str, program: &Path) {
         run(Command::new("cp").arg("-a").arg(self.image(None)).arg(self.image(Some(name))));
         let folder = self.image(Some(name)).join("usr/local/lib/muster");
-        fs_err::create_dir_all(&folder).expect(WRITABLE);
-        run(Command::new("install").arg("-p").arg(program).arg(folder.join("muster")));
-        if let Some(openssl) = crate::stripped::cached_openssl(program) {
-            run(Command::new("install")
-                .arg("-D")
-                .arg(openssl)
-                .arg(self.image(Some(name)).join("usr/local/bin/openssl")));
-        }
+        crate::stripped::install_for_hosts(program, &self.image(Some(name)));
         fs_err::write(folder.join("supervise"), SUPERVISE).expect(WRITABLE);
         fs_err::set_permissions(folder.join("supervise"), std::fs::Permissions::from_mode(0o755)).expect(WRITABLE);
     }

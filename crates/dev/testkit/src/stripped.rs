@@ -1,6 +1,5 @@
 //! Strips and compresses the program once for all tests that send it to other machines.
 
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -8,6 +7,12 @@ use std::sync::LazyLock;
 use crate::{PATIENCE, Running};
 
 const PACK: &str = include_str!("stripped.sh");
+/// Edits the program `$1` with the script `$0` of sed, unless `$2` has the result already.
+const EDIT_ONCE: &str =
+    r#"[ "$2" -nt "$1" ] || { LC_ALL=C sed "$0" "$1" >"$2.new" && chmod 755 "$2.new" && mv "$2.new" "$2"; }"#;
+/// Makes the folder `$1` a layer with the program `$0`. A hard link lets all hosts of all tests share its pages in memory.
+const INSTALL: &str = r#"umask 022; place=$1/usr/local/lib/muster; mkdir -p "$place"
+    ln -L "$0" "$place/muster" 2>/dev/null || install -p "$0" "$place/muster""#;
 
 /// The path of the program under test: the release build in a soak, and otherwise the one that was built with the test.
 #[macro_export]
@@ -76,18 +81,21 @@ fn install(released: &Path, folder: &Path) -> PathBuf {
 }
 
 /// Installs an older program into `folder`, and returns its path. That is the released program if a soak has built one, and
-/// otherwise a copy of `program` with another release and another protocol.
+/// otherwise a copy of `program` with another release and another protocol. `program` comes from `stripped`.
 pub fn install_older(program: &Path, folder: &Path) -> PathBuf {
     if std::env::var_os("MUSTER_TEST_RELEASED").is_some() {
         return install_released(folder);
     }
     let release = env!("CARGO_PKG_VERSION");
     let (pattern, zeros) = (release.replace('.', "[.]"), release.replace(char::is_numeric, "0"));
-    let older = folder.join("muster");
-    let mut edit = Command::new("sh");
-    edit.args(["-c", r#"LC_ALL=C sed "$0" "$1" >"$2" && chmod 755 "$2""#]);
-    edit.arg(format!("s/{pattern}/{zeros}/g; s/protocol-[1-9]/protocol-0/g")).arg(program).arg(&older);
+    let edited = program.with_added_extension("older");
+    let mut edit = Command::new("flock");
+    edit.arg(edited.with_added_extension("lock")).args(["sh", "-c", EDIT_ONCE]);
+    edit.arg(format!("s/{pattern}/{zeros}/g; s/protocol-[1-9]/protocol-0/g")).arg(program).arg(&edited);
     Running::start(edit).wait_within(PATIENCE).success();
+
+    let older = folder.join("muster");
+    crate::copy_program(&edited, &older);
     older
 }
 
@@ -105,14 +113,20 @@ pub(crate) fn search_path(program: &Path) -> Option<String> {
 }
 
 /// For the debug build from `stripped`: an `openssl` for hosts that knows its hash.
-pub(crate) fn cached_openssl(program: &Path) -> Option<PathBuf> {
+fn cached_openssl(program: &Path) -> Option<PathBuf> {
     Some(program.with_added_extension("openssl")).filter(|path| path.exists() && program_of_soak().is_none())
 }
 
-/// Makes the links `program` and, if possible, `openssl`, which the scripts that set up hosts install.
-pub(crate) fn link_for_hosts(program: &Path, folder: &Path) {
-    symlink(program, folder.join("program")).expect("a link can be made");
+/// Installs the program below the folder `layer`, with the `openssl` that knows its hash if there is one. Hosts must not change
+/// the program in place.
+pub(crate) fn install_for_hosts(program: &Path, layer: &Path) {
+    let mut install = Command::new("sh");
+    install.args(["-c", INSTALL]).args([program, layer]);
+    Running::start(install).wait_within(PATIENCE).success();
+
     if let Some(openssl) = cached_openssl(program) {
-        symlink(openssl, folder.join("openssl")).expect("a link can be made");
+        let mut install = Command::new("install");
+        install.arg("-D").arg(openssl).arg(layer.join("usr/local/bin/openssl"));
+        Running::start(install).wait_within(PATIENCE).success();
     }
 }

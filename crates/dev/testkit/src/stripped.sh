@@ -3,7 +3,11 @@
 # results for this copy ready.
 set -eu
 if [ -e muster ] && [ -e muster.sha256 ] && [ -z "$(find "$1" -newer muster)" ]; then exit; fi
-strip -o new "$1" || cp "$1" new
+strip -o stripped "$1" || cp "$1" stripped
+# The kernel caches a file that is written in large blocks as huge pages, which processes map with few page faults.
+dd if=stripped of=new bs=16M status=none
+chmod 755 new
+rm stripped
 gzip -1 <new >new.gz
 mkdir -p cached-gzip
 cat >new.sh <<END

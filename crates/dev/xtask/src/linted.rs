@@ -3,14 +3,15 @@
 //! Every task that builds tests does so in this way, since cargo would compile the workspace again for another driver.
 
 use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::out::say;
-use crate::shell::{cargo, command};
+use crate::shell::{cargo, command, read};
 
 const DRIVER: &str = "clippy-driver";
 
@@ -45,6 +46,30 @@ pub(crate) fn build_all() -> Result<()> {
     ensure!(child.wait()?.success(), "the build has failed");
     ensure!(findings.is_empty(), "the build has warnings");
     Ok(())
+}
+
+/// The program as the tests build it, which avoids another build: building one of its tests is sufficient.
+pub(crate) fn program() -> Result<&'static Path> {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(program) = PROGRAM.get() {
+        return Ok(program);
+    }
+    let built = build_program()?;
+    Ok(PROGRAM.get_or_init(|| built))
+}
+
+fn build_program() -> Result<PathBuf> {
+    let one_test = ["test", "--workspace", "--test", "cluster", "--no-run", "--quiet"];
+    let messages = read(with_lints(cargo(&[&one_test[..], &["--message-format=json-render-diagnostics"]].concat())))?;
+    let is_muster = |message: &Value| {
+        message["reason"] == "compiler-artifact"
+            && message["target"]["name"] == "muster"
+            && message["target"]["kind"][0] == "bin"
+            && message["profile"]["test"] == false
+    };
+    let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let program = messages.filter(is_muster).find_map(|message| message["executable"].as_str().map(PathBuf::from));
+    program.context("cargo did not build `muster`: it does so for the tests in crates/muster/tests")
 }
 
 /// The text of a warning or an error, if this message of cargo is one.

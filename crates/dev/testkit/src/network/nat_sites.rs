@@ -38,7 +38,7 @@ impl NatSites {
             command.args(["-qt", "ed25519", "-N", "", "-f"]).arg(folder.path().join(key));
             Running::start(command).wait().success();
         }
-        crate::stripped::link_for_hosts(program, folder.path());
+        crate::stripped::install_for_hosts(program, &folder.path().join("installed"));
         let mut command = Command::new("unshare");
         command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-c", SCRIPT, "sh"]);
         command.arg(folder.path()).arg(TOOLS).args(describe(folder.path(), hosts));

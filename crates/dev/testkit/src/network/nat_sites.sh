@@ -11,7 +11,7 @@ folder=$1 tools=$2; shift 2
 
 layer=$folder/layer
 mkdir "$layer"; mount -t tmpfs -o mode=755 layer "$layer"
-mkdir -p "$layer/usr/sbin" "$layer/usr/local/bin" "$layer/usr/local/lib/muster" "$layer/etc/ssh" "$layer/root"
+mkdir -p "$layer/usr/sbin" "$layer/usr/local/bin" "$layer/etc/ssh" "$layer/root"
 cp "$tools/usr/sbin/sshd" "$layer/usr/sbin"
 for library in "$tools"/usr/lib/*/libwrap.so.0*; do
     place=$layer/${library#"$tools"/}; mkdir -p "${place%/*}"; cp -a "$library" "$place"
@@ -19,8 +19,9 @@ done
 for name in wg wg-quick wireguard-go nebula nebula-cert; do
     if [ -e "$tools/usr/bin/$name" ]; then cp "$tools/usr/bin/$name" "$layer/usr/local/bin"; fi
 done
-install -p "$folder/program" "$layer/usr/local/lib/muster/muster"
-if [ -e "$folder/openssl" ]; then install -D "$folder/openssl" "$layer/usr/local/bin/openssl"; fi
+# The program lies below `/` too, so hosts get it through an overlay of its own.
+mkdir -p "$folder/empty" "$folder/program"
+mount -t overlay overlay -o "lowerdir=$folder/installed:$folder/empty" "$folder/program"
 { grep -v '^sshd:' /etc/passwd; echo 'sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin'; } >"$layer/etc/passwd"
 : >"$layer/root/.bashrc"; : >"$layer/root/.profile"; : >"$layer/etc/resolv.conf"
 echo '127.0.0.1 localhost' >"$layer/etc/hosts"
@@ -36,7 +37,7 @@ name=$1 place=$2/$1
 read -r pid _ </proc/self/stat
 hostname "$name"; ip link set lo up
 mkdir -p "$place/upper" "$place/work" "$place/root"
-mount -t overlay overlay -o "lowerdir=$2/layer:/,upperdir=$place/upper,workdir=$place/work" "$place/root"
+mount -t overlay overlay -o "lowerdir=$2/layer:$2/program:/,upperdir=$place/upper,workdir=$place/work" "$place/root"
 cd "$place/root"
 mount -t proc proc proc; mount --rbind /dev dev; mount -t tmpfs tmpfs run; mount -t tmpfs tmpfs tmp
 rm -rf var/lib/muster*; mkdir run/sshd

@@ -271,8 +271,10 @@ fn watch(capture: &Arc<Capture>, file: impl Read + Send + 'static, stream: fn(&m
 /// Copies a program that is started next. Another process writes it: a child that another test forks meanwhile would inherit
 /// the open file, and starting the program would fail with "Text file busy".
 pub fn copy_program(from: &std::path::Path, to: &std::path::Path) {
-    let copied = Command::new("cp").arg("--preserve=mode").args([from, to]).status();
-    assert!(copied.expect("`cp` is installed").success(), "cannot copy {}", from.display());
+    // Large blocks let the kernel cache the copy as huge pages.
+    let script = r#"dd if="$0" of="$1" bs=16M status=none && chmod --reference="$0" "$1""#;
+    let copied = Command::new("sh").args(["-c", script]).args([from, to]).status();
+    assert!(copied.expect("`sh` is installed").success(), "cannot copy {}", from.display());
 }
 
 #[cfg(test)]

@@ -21,10 +21,9 @@ done
 mkdir -p "$layer/etc/pam.d"; cp "$tools/etc/pam.d/sudo" "$layer/etc/pam.d"
 if [ -e "$tools/bin/tcsh" ]; then cp "$tools/bin/tcsh" "$layer/usr/bin"; fi
 if [ -e "$tools/bin/busybox" ]; then cp "$tools/bin/busybox" "$layer/usr/bin"; fi
-if [ -e "$folder/program" ]; then
-    install -Dp "$folder/program" "$layer/usr/local/lib/muster/muster"
-fi
-if [ -e "$folder/openssl" ]; then install -D "$folder/openssl" "$layer/usr/local/bin/openssl"; fi
+# The program lies below `/` too, so hosts get it through an overlay of its own.
+mkdir -p "$folder/installed" "$folder/empty" "$folder/program"
+mount -t overlay overlay -o "lowerdir=$folder/installed:$folder/empty" "$folder/program"
 # Ends the first process of the host, which is then started again.
 printf '#!/bin/sh\nkill -TERM 1\n' >"$layer/usr/sbin/reboot"; chmod 755 "$layer/usr/sbin/reboot"
 
@@ -100,7 +99,7 @@ cat >"$folder/boot" <<'BOOT'
 set -eu
 name=$1 place=$2 layer=$3
 hostname "$name"
-mount -t overlay overlay -o "lowerdir=$layer:/,upperdir=$place/upper,workdir=$place/work" "$place/root"
+mount -t overlay overlay -o "lowerdir=$layer:$layer/../program:/,upperdir=$place/upper,workdir=$place/work" "$place/root"
 cd "$place/root"
 mount -t proc proc proc; mount --rbind /dev dev; mount -t tmpfs tmpfs run; mount -t tmpfs tmpfs tmp; chmod 1777 tmp
 cat /proc/sys/kernel/random/uuid >run/boot_id; mount --bind run/boot_id proc/sys/kernel/random/boot_id

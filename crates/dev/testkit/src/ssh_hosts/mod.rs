@@ -133,7 +133,7 @@ fn new_folder(program: Option<&Path>) -> TempDir {
     }
     fs_err::write(folder.path().join("password_hash"), PASSWORD_HASH).expect("a file can be written");
     if let Some(program) = program {
-        crate::stripped::link_for_hosts(program, folder.path());
+        crate::stripped::install_for_hosts(program, &folder.path().join("installed"));
     }
     folder
 }

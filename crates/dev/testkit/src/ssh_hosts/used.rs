@@ -45,7 +45,7 @@ impl SshHosts {
         }
 
         let write = |name: &str, text: &str| fs_err::write(folder.path().join(name), text).expect(WRITABLE);
-        write("layers", &layers());
+        write("layers", &format!("{}/installed:{}", folder.path().display(), layers()));
         write("traits", traits);
         write("cgroup", &cgroup.to_string_lossy());
         write("used_host.sh", HOST);

@@ -22,8 +22,6 @@ mkdir memory
 mount -t tmpfs -o mode=755 memory memory
 mkdir memory/layer memory/work memory/root
 mount -t overlay -o "lowerdir=$(cat layers),upperdir=$1/memory/layer,workdir=$1/memory/work" overlay memory/root
-install -Dp program memory/root/usr/local/lib/muster/muster
-if [ -e openssl ]; then install openssl memory/root/usr/local/bin; fi
 
 env -i PATH=/usr/sbin:/usr/bin key="$(cat key.pub)" password_hash="$(cat password_hash)" chroot memory/root sh -eu <<'SYSTEM'
 useradd --create-home --shell /bin/bash --uid 4001 admin

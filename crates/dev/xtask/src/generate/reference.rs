@@ -1,15 +1,12 @@
 //! Generates reference pages from the program's own output.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
-use serde_json::Value;
 
-use crate::linted::with_lints;
-use crate::shell::{cargo, command, read};
+use crate::linted;
+use crate::shell::{command, read};
 
 pub(super) fn command_line() -> Result<String> {
     read(muster(&["generate-reference"])?)
@@ -65,31 +62,9 @@ pub(super) fn pages_of_codes() -> Result<Vec<(String, String)>> {
     Ok(explained()?.into_iter().map(page).collect())
 }
 
-/// The program as the tests build it, which avoids another build: building one of its tests is sufficient.
 fn muster(arguments: &[&str]) -> Result<std::process::Command> {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    let program = if let Some(program) = PROGRAM.get() {
-        program
-    } else {
-        let built = build()?;
-        PROGRAM.get_or_init(|| built)
-    };
-    let mut command = command(program, arguments);
+    let mut command = command(linted::program()?, arguments);
     // The help text is wrapped at the terminal's width, and takes defaults from the environment.
     command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", "/").env("NO_COLOR", "1");
     Ok(command)
-}
-
-fn build() -> Result<PathBuf> {
-    let one_test = ["test", "--workspace", "--test", "cluster", "--no-run", "--quiet"];
-    let messages = read(with_lints(cargo(&[&one_test[..], &["--message-format=json-render-diagnostics"]].concat())))?;
-    let is_muster = |message: &Value| {
-        message["reason"] == "compiler-artifact"
-            && message["target"]["name"] == "muster"
-            && message["target"]["kind"][0] == "bin"
-            && message["profile"]["test"] == false
-    };
-    let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let program = messages.filter(is_muster).find_map(|message| message["executable"].as_str().map(PathBuf::from));
-    program.context("cargo did not build `muster`: it does so for the tests in crates/muster/tests")
 }

@@ -1,6 +1,7 @@
 //! `cargo xtask test`: installs what the selected tests need, and runs them with cargo-nextest.
 
 mod areas;
+mod huge_pages;
 mod report;
 
 use std::ffi::OsString;
@@ -11,6 +12,7 @@ use clap::ValueEnum as _;
 use serde_json::Value;
 
 pub(crate) use self::areas::Area;
+use self::huge_pages::HugePages;
 use self::report::Report;
 use crate::linted::with_lints;
 use crate::out::say;
@@ -88,6 +90,7 @@ pub(crate) fn run_areas(areas: &[Area], no_skips: bool) -> Result<()> {
 fn run_together(areas: &[Area], report: &mut Report) -> Result<()> {
     setup::for_tests(areas)?;
     let _limits = RaisedLimits::for_areas(areas)?;
+    let _pages = HugePages::keep_program()?;
     let has_root = has_root();
     if !has_root {
         let left_out = areas::filter(|rule| areas.contains(&rule.area) && rule.needs_root);
