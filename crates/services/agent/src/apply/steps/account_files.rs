@@ -1,34 +1,15 @@
 //! Reads and writes `/etc/passwd` and similar files: one entry per line, fields separated by colons. The C library's
 //! functions cannot be used, because the program is linked statically.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::StepError;
+use super::directory::rows::{MEMBERS, NUMBER, Row, Rows, members_of};
 use super::files::{Ids, write};
 use crate::apply::steps::context::Machine;
-
-/// The field with the members, in `group` and in `gshadow`.
-const MEMBERS: usize = 3;
-/// The field with the id, in `passwd` and in `group`.
-const NUMBER: usize = 2;
-
-type Row = Vec<Vec<u8>>;
-
-/// The entries of a file as it was read, which all its tables share.
-#[derive(Debug, Default)]
-pub(super) struct Rows {
-    all: Vec<Row>,
-    /// The first entry with each name, and with each id.
-    names: HashMap<Vec<u8>, usize>,
-    numbers: HashMap<Vec<u8>, usize>,
-    /// Each member with the position of its group.
-    members: HashSet<(usize, Vec<u8>)>,
-    /// Whether the file exists.
-    exists: bool,
-}
 
 /// One file; lines in another format or encoding are kept unchanged.
 #[derive(Debug)]
@@ -54,27 +35,6 @@ pub(super) enum TableEdit {
 /// Whether the password field of shadow allows a log-in.
 pub(super) fn is_usable(hash: &[u8]) -> bool {
     !matches!(hash.first(), Some(b'!' | b'*'))
-}
-
-fn members_of(row: &[Vec<u8>]) -> impl Iterator<Item = &[u8]> {
-    row.get(MEMBERS).into_iter().flat_map(|list| list.split(|byte| *byte == b',')).filter(|member| !member.is_empty())
-}
-
-impl Rows {
-    fn parse(text: Option<&[u8]>) -> Self {
-        let mut rows = Self { exists: text.is_some(), ..Self::default() };
-        for (at, line) in text.unwrap_or_default().split_inclusive(|byte| *byte == b'\n').enumerate() {
-            let line = line.strip_suffix(b"\n").unwrap_or(line);
-            let row: Row = line.split(|byte| *byte == b':').map(<[u8]>::to_vec).collect();
-            rows.names.entry(row[0].clone()).or_insert(at);
-            if let Some(number) = row.get(NUMBER) {
-                rows.numbers.entry(number.clone()).or_insert(at);
-            }
-            rows.members.extend(members_of(&row).map(|member| (at, member.to_vec())));
-            rows.all.push(row);
-        }
-        rows
-    }
 }
 
 impl Table {

@@ -11,7 +11,7 @@ use muster_types::NodeName;
 use muster_types::host_facts::HostFacts as _;
 use parking_lot::Mutex;
 
-use super::account_files::Rows;
+use super::directory::rows::Rows;
 use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
 use crate::apply::journal::StepDetails;

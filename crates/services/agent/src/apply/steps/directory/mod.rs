@@ -2,6 +2,7 @@
 //! must not wait for it, so its answers are fetched on another thread before each step.
 
 mod file_cache;
+pub(super) mod rows;
 mod sssd;
 
 use std::collections::HashMap;
