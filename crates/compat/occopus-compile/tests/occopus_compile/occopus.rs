@@ -361,6 +361,27 @@ fn nodes_wait_for_addresses_and_follow_them() {
     assert_eq!(document(&members).expect("addresses"), before.replace("10.0.0.1", "10.0.0.9"));
 }
 
+#[test]
+fn values_that_cannot_be_meant_are_objections() {
+    let objections = |template: &str| {
+        let given = format!("    contextualisation: {{ type: cloudinit, context_template: {template} }}\n");
+        messages(&taken(one(&given)).objections(|| None))
+    };
+    for (template, expected) in [
+        ("{ users: [{ name: ann, ssh_authorized_keys: [./id.pub] }] }", "is a path, and not a key"),
+        ("{ users: [{ name: ann, passwd: hunter2 }] }", "`passwd` is no hash"),
+        (r##"{ write_files: [{ path: /opt/run, content: "#!/bin/sh\r\nls\r\n" }] }"##, "(CRLF)"),
+    ] {
+        let found = objections(template);
+        assert!(found.contains(expected), "{template}: {found}");
+    }
+    assert_eq!(objections(r#"{ ssh_authorized_keys: ["{{cmd('cat id.pub')}}"] }"#), "");
+    for path in sets() {
+        let compiled = taken(compile_for(source(&path), Some("local"), Occopus::default()));
+        assert_eq!(messages(&compiled.objections(|| None)), "", "{}", path.display());
+    }
+}
+
 /// Cloud-init runs them all, whatever becomes of each, and Occopus looks at the checks alone.
 #[test]
 fn commands_that_fail_stop_nothing() {

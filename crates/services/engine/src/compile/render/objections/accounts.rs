@@ -98,11 +98,10 @@ fn is_des_hash(text: &str) -> bool {
         && text.ends_with(|letter| DES_LAST_CHARACTERS.contains(letter))
 }
 
-/// `None` if it only stands for a secret or a published value that is not known yet.
+/// `None` if it only stands for a secret, a published value or the output of a command that is not known yet.
 fn known_text(value: &Tree) -> Option<&str> {
-    value
-        .as_str()
-        .filter(|text| !text.contains("<secret ") && !text.contains(" from the secret ") && *text != TRIAL_VALUE)
+    let marks = ["<secret ", " from the secret ", "<output of "];
+    value.as_str().filter(|text| !marks.iter().any(|mark| text.contains(mark)) && *text != TRIAL_VALUE)
 }
 
 fn diagnostic(message: String, hint: &str, span: Span) -> Diagnostic {

@@ -92,6 +92,13 @@ impl Compiled {
         let Some(node) = view.node(name.as_str()) else { return Vec::new() };
         let mut exposed = ExposedSecrets::default();
         let mut found = Vec::new();
+        // A file of another program has no parts, but one cloud-config for each node.
+        if self.renderer.is_some()
+            && let Ok(node) = self.node_config(name, view)
+        {
+            found.extend(accounts::check(&node.config));
+            found.extend(self.check_contents(&node.config));
+        }
         for part in group.parts(group.index_of(name)) {
             let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view));
             let (trees, uses_secrets) =
@@ -102,11 +109,14 @@ impl Compiled {
                 if !(uses_secrets && self.is_sandbox_copy()) {
                     found.extend(accounts::check(&tree));
                 }
-                let files = list(&tree, "write_files").iter();
-                found.extend(files.filter_map(|file| contents::check(file, &self.folders)));
+                found.extend(self.check_contents(&tree));
             }
         }
         found.into_iter().map(Objection::from).chain(exposed.objections()).collect()
+    }
+
+    fn check_contents(&self, config: &Tree) -> Vec<Diagnostic> {
+        list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders)).collect()
     }
 }
 
