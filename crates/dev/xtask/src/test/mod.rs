@@ -184,7 +184,7 @@ fn list(arguments: &[OsString]) -> Result<Option<Vec<(String, String)>>> {
 
 fn runner(profile: &str) -> Command {
     // More than there are processors, since many tests wait for timers of real servers.
-    let usual = std::thread::available_parallelism().map_or(1, usize::from) + 6;
+    let usual = std::thread::available_parallelism().map_or(1, usize::from) + 7;
     let threads = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"].iter().find_map(|name| std::env::var(name).ok());
     let mut tests = with_lints(setup::NEXTEST.command(&["run", "--no-tests=warn", "--profile", profile]));
     tests.env("NEXTEST_TEST_THREADS", threads.unwrap_or_else(|| usual.to_string()));
