@@ -1,5 +1,6 @@
 //! Gives debug builds the example of a kind of step. The agent uses this script too, since both crates must have the same kinds.
 
+// Only the core forbids this method, so `expect` would fail in the agent.
 #![allow(clippy::disallowed_methods, reason = "cargo names the profile in the environment")]
 
 fn main() {
