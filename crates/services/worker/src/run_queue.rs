@@ -9,6 +9,7 @@ use muster_task::{Ended, Outcome, Reply, Resources, RunId, TaskId, TaskSpec};
 use muster_types::Timestamp;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::prefetch::Prefetch;
 use crate::shortage::Shortage;
@@ -43,6 +44,8 @@ struct State {
     moved_at: Instant,
     /// Number of slots that wait for work.
     idle: usize,
+    /// No run starts once this is cancelled, even before the session has noticed it.
+    drain: CancellationToken,
     leaving: Leaving,
     is_closed: bool,
 }
@@ -84,7 +87,7 @@ pub(crate) fn nothing() -> Resources {
 }
 
 impl RunQueue {
-    pub(crate) fn new(total: Resources) -> Self {
+    pub(crate) fn new(total: Resources, drain: CancellationToken) -> Self {
         let state = State {
             free: total.clone(),
             free_gpus: (0..total.gpus).collect(),
@@ -97,6 +100,7 @@ impl RunQueue {
             shortage: Shortage::default(),
             moved_at: Instant::now(),
             idle: 0,
+            drain,
             leaving: Leaving::No,
             is_closed: false,
         };
@@ -153,6 +157,9 @@ impl RunQueue {
         for stop in reply.stop {
             tracing::info!(run = %stop.run, reason = stop.reason, "stopping a run");
             state.stop(stop.run);
+        }
+        if state.drain.is_cancelled() {
+            state.give_back();
         }
         if !state.ended.is_empty() {
             self.news.notify_one();
@@ -283,6 +290,9 @@ impl RunQueue {
 impl State {
     /// Runs start strictly in order, so that small runs cannot delay a large one forever.
     fn can_begin(&self) -> bool {
+        if self.drain.is_cancelled() {
+            return false;
+        }
         self.waiting.front().is_some_and(|assignment| {
             let needs = &assignment.spec.needs;
             let fits_limit = |enough: &Resources| {
@@ -376,7 +386,7 @@ mod tests {
     async fn what_the_machine_could_not_begin_goes_back_and_fewer_run_at_once() {
         let total = Resources { cpu_milli: 4000, ..Resources::default() };
         let slot = Slot::new(Arc::new(Shared::new(BTreeMap::new(), None).unwrap()), 0).unwrap();
-        let (run_queue, stop_signal) = (RunQueue::new(total), slot.stop_signal());
+        let (run_queue, stop_signal) = (RunQueue::new(total, CancellationToken::new()), slot.stop_signal());
         let run = |number| RunId { task: TaskId(1), item: number, attempt: 1 };
         let runs = (0..3).map(|number| Run { id: run(number), reply: 1, value: None }).collect();
         run_queue.process_reply(Reply {
@@ -397,5 +407,22 @@ mod tests {
         let message = "there is no program `x`".to_owned();
         run_queue.state().settle(not_started(run(0), Outcome::NotStarted { message }));
         assert!(matches!(run_queue.report().ended[0].outcome, Outcome::NotStarted { .. }));
+    }
+
+    #[test]
+    fn no_run_starts_after_the_order_to_drain_even_before_the_session_notices_it() {
+        let drain = CancellationToken::new();
+        let run_queue = RunQueue::new(Resources { cpu_milli: 4000, ..Resources::default() }, drain.clone());
+        let reply = |item| Reply {
+            tasks: vec![(TaskId(1), Arc::default())],
+            runs: vec![Run { id: RunId { task: TaskId(1), item, attempt: 1 }, reply: 1, value: None }],
+            ..Reply::default()
+        };
+        assert!(run_queue.process_reply(reply(0)));
+        drain.cancel();
+        assert!(!run_queue.wants_slot());
+        assert!(!run_queue.process_reply(reply(1)));
+        let outcomes: Vec<_> = run_queue.report().ended.into_iter().map(|ended| ended.outcome).collect();
+        assert_eq!(outcomes, [Outcome::Returned, Outcome::Returned]);
     }
 }

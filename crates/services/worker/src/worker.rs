@@ -91,7 +91,8 @@ impl Worker {
     pub async fn run(self, stops: Stops) -> Result<(), WorkerError> {
         let Config { hello, environment, containers, user, lease: leased, tell } = self.config;
         let shared = Shared::new(environment, containers).map_err(WorkerError::Executor)?.with_user(user);
-        let (run_queue, outbox) = (Arc::new(RunQueue::new(hello.total.clone())), Arc::new(Outbox::default()));
+        let run_queue = Arc::new(RunQueue::new(hello.total.clone(), stops.drain.clone()));
+        let outbox = Arc::new(Outbox::default());
         let slots = Arc::new(Slots::new(Arc::clone(&run_queue), Arc::clone(&outbox), Arc::new(shared)));
         let result = loop {
             let Some(attached) = attach(&*self.source, &hello, &stops, &tell).await else { break Ok(()) };
