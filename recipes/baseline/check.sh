@@ -46,12 +46,10 @@ defeats_admin_from() { grants "$1" | grep -qx '22 everybody' && ! grants "$1" | 
 
 check_firewall() {
     grants "$new/firewall.nft" >"$work/new"
-    if defeats_admin_from "$new/firewall.nft"; then
-        # The plan could not ask a new machine, and asks only once.
-        verdict=opens_access
-        [ "$MUSTER_REASON" = change ] || [ "$provider" = ssh ] || verdict=warning
-        if [ -s "$old/firewall.nft" ] && defeats_admin_from "$old/firewall.nft"; then verdict=warning; fi
-        echo "$verdict: everybody reaches port 22 in spite of \`admin_from\`, since the group or a recipe declares it; \`port_sources\` limits it"
+    # For a machine that Muster has just created, `opens_access` of the recipe has asked in the plan.
+    if { [ "$MUSTER_REASON" = change ] || [ "$provider" = ssh ]; } && defeats_admin_from "$new/firewall.nft" &&
+        ! { [ -s "$old/firewall.nft" ] && defeats_admin_from "$old/firewall.nft"; }; then
+        echo "opens_access: everybody reaches port 22 in spite of \`admin_from\`, since the group or a recipe declares it; \`port_sources\` limits it"
     fi
     [ -s "$old/firewall.nft" ] || return 0
     [ -s "$new/firewall.nft" ] || { echo "opens_access: everybody gains access to all ports"; return; }

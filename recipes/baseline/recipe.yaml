@@ -78,6 +78,11 @@ let:
 # The networks that the file names for this firewall also pass the filter for ports without a safe login.
 admit: "{{ vars.port_sources + let.sources if vars.firewall else [] }}"
 
+opens_access: >-
+  {% if vars.firewall and vars.admin_from and 22 in let.public_ports and not vars.ports_from %}
+  everybody reaches port 22 in spite of `admin_from`, since the group or a recipe declares it; `port_sources` limits it
+  {% endif %}
+
 check: { source: check.sh, timeout: 5m }
 
 data:

@@ -49,6 +49,8 @@ pub struct Role {
     pub admit: Option<Tree>,
     /// The ports that it closes to other machines; a tree, since they may be templates.
     pub closes: Option<Tree>,
+    /// A template that says which access a new machine gives although the file seems to limit it.
+    pub opens_access: Option<Tree>,
     /// The units that its packages and commands start; a tree, since they may be templates.
     pub starts: Option<Tree>,
     pub access: Option<AccessSpec>,

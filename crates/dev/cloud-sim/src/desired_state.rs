@@ -44,6 +44,7 @@ pub struct TestGroup {
     /// Its machines hold data.
     pub keep: bool,
     pub data: Vec<muster_engine::compile::DeclaredData>,
+    pub port_access: muster_engine::compile::PortAccess,
     pub timeout: Option<Duration>,
     pub checks: Vec<Check>,
 }
@@ -67,6 +68,7 @@ impl TestGroup {
             on_failure: OnFailure::Keep,
             keep: false,
             data: Vec::new(),
+            port_access: muster_engine::compile::PortAccess::default(),
             timeout: Some(Duration::from_secs(30)),
             checks: vec![Check { kind: CheckKind::Port { port: 80 }, timeout_ms: 5000, stable_ms: 0 }],
         }
@@ -145,8 +147,12 @@ impl DesiredState for TestDesiredState {
                 on_failure: group.on_failure,
                 keep: group.keep,
                 timeout: group.timeout,
-                recipes: muster_engine::compile::RecipeSettings { data: group.data.clone(), ..Default::default() }
-                    .into(),
+                recipes: muster_engine::compile::RecipeSettings {
+                    data: group.data.clone(),
+                    port_access: group.port_access.clone(),
+                    ..Default::default()
+                }
+                .into(),
             })
         });
         nodes.collect()

@@ -57,6 +57,7 @@ pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts
         without_tls: map.get("without_tls").filter(|tree| !tree.is_null()).cloned(),
         admit: map.get("admit").filter(|tree| !tree.is_null()).cloned(),
         closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
+        opens_access: map.get("opens_access").filter(|tree| !tree.is_null()).cloned(),
         starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),
         reload: parts::reload(map, out),
         ..common

@@ -60,8 +60,8 @@ pub use render::backups::BackupTarget;
 pub use render::survey::{Survey, SurveyedNode};
 pub(crate) use render::written;
 pub use types::{
-    Coverage, DeclaredData, DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, RecipeSettings,
-    RenderFault, Rendered, Source,
+    Coverage, DeclaredData, DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, PortAccess,
+    RecipeSettings, RenderFault, Rendered, Source,
 };
 pub use values::NodeValues;
 pub(crate) use values::Surveyed;

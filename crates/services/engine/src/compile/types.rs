@@ -119,6 +119,8 @@ pub struct PortAccess {
     pub for_everybody: BTreeSet<u16>,
     /// What a machine with a forged address gets, by port.
     pub forgeable: BTreeMap<u16, String>,
+    /// The access that a new machine gives although the file seems to limit it.
+    pub openings: BTreeSet<String>,
 }
 
 /// Which lasting data of a group is backed up, by key. Its volumes have the keys `volume/NAME`.

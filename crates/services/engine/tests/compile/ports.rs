@@ -1,5 +1,6 @@
 //! Tests which ports of recipes are filtered, and whom they admit.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -221,4 +222,18 @@ fn recipes_know_only_one_path_of_the_program() {
             assert!(!text.contains(other), "{} has {other}", path.display());
         }
     }
+}
+
+#[test]
+fn baseline_names_a_declared_port_22_that_defeats_admin_from() {
+    let openings = |ports: &str, vars: &str| {
+        let compiled =
+            on_hosts(&format!("groups: {{ a: {{ recipe: baseline, ports: [{ports}], vars: {{ {vars} }} }} }}"));
+        compiled.desired(&BTreeMap::new(), &BTreeMap::new())[0].recipes.port_access.openings.len()
+    };
+    let limited = "admin_from: [192.0.2.0/24]";
+    assert_eq!(openings("22", limited), 1);
+    assert_eq!(openings("80", limited), 0);
+    assert_eq!(openings("22", ""), 0);
+    assert_eq!(openings("22", &format!("{limited}, port_sources: [{{ port: 22, from: [192.0.2.0/24] }}]")), 0);
 }

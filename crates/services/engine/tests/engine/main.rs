@@ -17,6 +17,7 @@ mod image_builds;
 mod lease;
 mod node_operations;
 mod occopus;
+mod openings;
 mod order;
 mod owners;
 mod policies;

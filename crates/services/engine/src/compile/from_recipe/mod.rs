@@ -302,6 +302,7 @@ fn declarations(role: &Role) -> Vec<Piece> {
             ("without_tls", &section.without_tls),
             ("admit", &section.admit),
             ("closes", &section.closes),
+            ("opens_access", &section.opens_access),
             ("starts", &section.starts),
         ];
         for (key, tree) in keys {

@@ -1,6 +1,7 @@
 //! Plans the changes of port filters: asks before a port that is in use closes or opens, and where none can be filtered.
 
 mod entries;
+mod first_machines;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,8 +58,8 @@ impl Resource for PortFilters {
         Ok(stream::iter(probes).buffered(inputs.engine.config.concurrency_max).collect().await)
     }
 
-    fn plan(&self, _: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
-        Ok(ResourcePlan::of(entries::of(&seen)))
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        Ok(ResourcePlan::of([entries::of(&seen), first_machines::openings(inputs.prepared)].concat()))
     }
 
     async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {

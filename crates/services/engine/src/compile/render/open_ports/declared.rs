@@ -1,4 +1,4 @@
-//! Reads what the recipes of a node say about its ports: `without_login`, `without_tls`, `closes` and `admit`.
+//! Reads what the recipes of a node say about its ports: `without_login`, `without_tls`, `closes`, `admit` and `opens_access`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub(super) struct DeclaredPorts {
     pub(super) closed: BTreeSet<u16>,
     /// The ports to filter, each with the networks that it admits besides the cluster.
     pub(super) sources: BTreeMap<u16, BTreeSet<Source>>,
+    /// The texts of `opens_access`.
+    pub(super) openings: Vec<String>,
 }
 
 impl Compiled {
@@ -55,6 +57,8 @@ impl Compiled {
             let Some(mut map) = MapReader::new(&tree, "the recipe", out) else { continue };
 
             declared.closed.extend(map.list::<u16>("closes", true, out));
+            let opening = map.get("opens_access").and_then(Tree::as_str).map(str::trim);
+            declared.openings.extend(opening.filter(|text| !text.is_empty()).map(str::to_owned));
             for tree in map.list::<Tree>("without_login", false, out) {
                 declared.entries.extend(entries(&tree, out));
             }

@@ -151,5 +151,6 @@ fn port_access(group: &Group, declared: &[DeclaredPorts], open: &BTreeSet<OpenPo
         unsafe_ports: sources().map(|(port, _)| *port).collect(),
         for_everybody: &reachable - &limited,
         forgeable: forgeable.filter_map(|entry| Some((entry.port?, entry.what.clone()))).collect(),
+        openings: declared.iter().flat_map(|ports| ports.openings.clone()).collect(),
     }
 }
