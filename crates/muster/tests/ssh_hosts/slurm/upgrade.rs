@@ -9,8 +9,8 @@ const HOSTS: [&str; 3] = ["n-1", "n-2", "n-3"];
 const COMMANDS: &str = "cloud_init: { bootcmd: [echo boot >> /srv/runs], runcmd: [echo run >> /srv/runs] }, hosts:";
 const JOB: &str = "echo before >dates; until test -e /tmp/go; do sleep 0.2; done; echo after >>dates";
 /// Changes when a home is covered, replaced or edited, when a command of the file runs, and when the host boots.
-const HISTORY: &str = "grep ' /home' /proc/self/mountinfo; stat -c '%d %i %U %a' /home/student; cat /home/student/notes-$(hostname); \
-                       cat /srv/runs; stat -c %y /proc/1";
+const HISTORY: &str = "awk '$5 ~ \"^/home\"' /proc/self/mountinfo; stat -c '%d %i %U %a' /home/student; \
+                       cat /home/student/notes-$(hostname) /srv/runs; stat -c %y /proc/1";
 
 struct Upgrade {
     site: Site,
