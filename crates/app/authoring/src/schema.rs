@@ -5,6 +5,7 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_engine::compile::recipes;
+use muster_files::Disk;
 use muster_spec::SchemaContext;
 use serde_json::Value;
 
@@ -13,7 +14,7 @@ pub fn of_cluster_files(context: &Context) -> Result<Value, Failure> {
     let providers: Vec<&str> = factories.iter().map(|factory| factory.name()).collect();
     let mut names = Vec::new();
     // Only built-in recipes, so that the same version prints the same schema everywhere.
-    for listed in recipes(Path::new("/")).into_iter().filter(|listed| listed.place.is_none()) {
+    for listed in recipes(&*Disk::within(None), Path::new("/")).into_iter().filter(|listed| listed.place.is_none()) {
         let roles = listed.recipe.iter().flat_map(|recipe| recipe.roles.keys());
         let roles: Vec<String> = roles.map(|role| format!("{}/{role}", listed.name)).collect();
         names.extend(if roles.is_empty() { vec![listed.name.clone()] } else { roles });

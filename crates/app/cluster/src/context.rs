@@ -8,7 +8,7 @@ use muster_app::paths::Paths;
 use muster_app::question::Question;
 use muster_app::report::Reporter;
 use muster_engine::certificates::NodeCertificates;
-use muster_engine::compile::Reach;
+use muster_files::Reach;
 use muster_queue_sql::Place;
 use muster_sql::Server;
 use muster_store::{Documents, Store};

@@ -13,7 +13,6 @@ use muster_cluster::controller_dir::own_key::SENT_WITNESS;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{origin, secrets};
 use muster_cluster::run::plan_file::PlanFile;
-use muster_engine::compile::files_of;
 use muster_provider::HostLogin;
 
 use crate::introduction;
@@ -81,9 +80,9 @@ pub fn collect(
     let mut commit = None;
     let mut hosts = Vec::new();
     for (path, reading) in to_read {
-        let quiet = context.quiet();
-        let (compiled, read) = files_of(|| quiet.compile(Some(&path), &reading));
-        files.extend(read.into_keys());
+        let disk = context.files();
+        let compiled = context.quiet().compile_from(&path, &disk, &reading);
+        files.extend(disk.read_so_far().into_keys());
         for (file, hosts) in compiled.iter().flat_map(|compiled| &compiled.host_lists) {
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use muster_doc::{Tree, codes};
-use muster_engine::compile::{self, ClusterBuilder, Compiled, Options, Rejected, Source, cluster_id, files_of};
+use muster_engine::compile::{self, ClusterBuilder, Compiled, Options, Rejected, Source, cluster_id};
 use muster_occopus::{Cluster, Implementation, Plugin, to_cluster};
 use muster_spec::{GroupSpec, Variant};
 
@@ -49,11 +49,7 @@ pub fn compile(source: Source, options: &Options<'_>, occopus: Occopus<'_>) -> R
     if !is_infrastructure(&source) {
         return compile::compile(source, options);
     }
-    let (compiled, files) = files_of(|| infrastructure(&source, options, occopus));
-    compiled.map(|mut compiled| {
-        compiled.files = files;
-        compiled
-    })
+    infrastructure(&source, options, occopus)
 }
 
 fn infrastructure(source: &Source, options: &Options<'_>, occopus: Occopus<'_>) -> Result<Compiled, Rejected> {

@@ -2,9 +2,11 @@
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes, decode_source, parse_tagged};
-use muster_engine::compile::{self, ClusterBuilder, Source, read_bounded};
+use muster_engine::compile::files::Files;
+use muster_engine::compile::{self, ClusterBuilder, Source};
 use muster_occopus::{Definition, Definitions, Infrastructure, read_definitions, read_infrastructure};
 use muster_types::ClusterName;
 use muster_types::text;
@@ -50,12 +52,12 @@ pub fn cluster_name(source: &Source) -> Option<ClusterName> {
 }
 
 /// Reads imported files relative to the folder of the importing file, whatever path messages show for it.
-fn reader(source: &Source) -> impl FnMut(&Path) -> Result<Vec<u8>, String> {
+fn reader(source: &Source, files: Arc<dyn Files>) -> impl FnMut(&Path) -> Result<Vec<u8>, String> {
     let shown = Path::new(&source.path).parent().unwrap_or(Path::new("")).to_owned();
     let folder = source.folder.clone();
     move |path: &Path| {
         let full: PathBuf = path.strip_prefix(&shown).map_or_else(|_| path.to_owned(), |rest| folder.join(rest));
-        read_bounded(&full)?.ok_or_else(|| "it is too large".to_owned())
+        files.read(&full).map_err(|reason| reason.to_string())
     }
 }
 
@@ -72,7 +74,7 @@ pub(crate) fn infrastructure(
     builder: &mut ClusterBuilder<'_>,
 ) -> Option<Infrastructure> {
     let text = text_of(source, builder)?;
-    let mut files = reader(source);
+    let mut files = reader(source, builder.files());
     let mut loader =
         |path: &Path| if imports { files(path) } else { Err("imports are not allowed in this file".to_owned()) };
     let (infrastructure, mut found) = read_infrastructure(&mut builder.sources, &source.path, &text, &mut loader);
@@ -92,7 +94,7 @@ pub(crate) fn definitions(
         NodeDefinitions::File(path) => path.to_owned(),
         NodeDefinitions::Beside { .. } => source.folder.join(DEFINITIONS_FILE),
     };
-    match (file(&path), given) {
+    match (file(&path, &*builder.files()), given) {
         (Ok(source), _) => Some(all(&[source], builder)),
         (Err(_), NodeDefinitions::Beside { imported }) if !imported.is_empty() && !path.exists() => {
             Some(all(imported, builder))
@@ -112,18 +114,19 @@ fn missing(path: &Path, reason: &str, place: Span) -> Diagnostic {
     Diagnostic::error(codes::FILE_MISSING, message, hint).at(place, "uses node definitions")
 }
 
-fn file(path: &Path) -> Result<Source, String> {
-    let text = read_bounded(path)?.ok_or_else(|| "it is too large".to_owned())?;
+fn file(path: &Path, files: &dyn Files) -> Result<Source, String> {
+    let text = files.read(path).map_err(|reason| reason.to_string())?;
     let folder = path.parent().unwrap_or(Path::new("")).to_owned();
     Ok(Source { path: path.display().to_string(), text, folder })
 }
 
 /// Merges definitions; if several files define a type, the last definition applies.
 fn all(given: &[Source], builder: &mut ClusterBuilder<'_>) -> Definitions {
-    let mut all = Vec::new();
+    let (mut all, files) = (Vec::new(), builder.files());
     for source in given {
         let Some(text) = text_of(source, builder) else { continue };
-        let (definitions, mut found) = read_definitions(&mut builder.sources, &source.path, &text, &mut reader(source));
+        let (definitions, mut found) =
+            read_definitions(&mut builder.sources, &source.path, &text, &mut reader(source, Arc::clone(&files)));
         builder.diagnostics.append(&mut found);
         all.append(&mut definitions.unwrap_or_default().0);
     }

@@ -12,6 +12,7 @@ use muster_cluster::file::read::{folder, source};
 use muster_console::context::CommandContext;
 use muster_doc::DiagnosticDocument;
 use muster_engine::compile::{Compiled, Options, Source};
+use muster_files::Disk;
 use muster_occopus::Imported;
 use muster_occopus_compile::{
     CompiledExt as _, DEFINITIONS_FILE, NodeDefinitions, Occopus, compile, differences, is_infrastructure,
@@ -160,7 +161,15 @@ fn compiled(
     context.allowing_missing_providers(|factories| {
         compile(
             source.clone(),
-            &Options { provider, image: None, name: None, agent: None, profiles: &[], factories },
+            &Options {
+                provider,
+                image: None,
+                name: None,
+                agent: None,
+                profiles: &[],
+                factories,
+                files: &Disk::within(None),
+            },
             occopus,
         )
         .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics })

@@ -14,6 +14,7 @@ use muster_cluster::state::rollback;
 use muster_doc::codes;
 use muster_engine::compile::{self, Compiled, Source, node_id};
 use muster_engine::{Engine, EngineError, Exit, Outcome};
+use muster_files::Disk;
 use muster_occopus_compile::{NodeDefinitions, Occopus};
 use muster_plan::{Plan, Policy};
 use muster_types::{NodeName, Phase};
@@ -294,7 +295,15 @@ pub(crate) fn compile_record(record: &Record, context: &Context) -> Result<Compi
     let provider = record.provider.as_deref();
     // Several infrastructures may have the same `infra_name`.
     let name = Some(&record.cluster);
-    let options = compile::Options { provider, image: None, name, agent: None, profiles: &[], factories: &factories };
+    let options = compile::Options {
+        provider,
+        image: None,
+        name,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     muster_occopus_compile::compile(source, &options, occopus).map_err(|rejected| {
         let mut diagnostics = rejected.diagnostics;
         for found in diagnostics.iter_mut().filter(|found| found.code == codes::OCCOPUS_NODE_TYPE) {

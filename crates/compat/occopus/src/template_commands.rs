@@ -8,7 +8,7 @@ use muster_app::exit::ExitStatus;
 use muster_app::report::Reporter;
 use muster_cluster::context::LocalCommands;
 use muster_cluster::state::template_outputs::TemplateOutputs;
-use muster_engine::compile::local_commands::output;
+use muster_files::local_commands::output;
 use muster_occopus_compile::Commands;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

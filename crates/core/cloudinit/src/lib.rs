@@ -3,6 +3,7 @@
 
 mod access;
 mod append;
+pub mod content;
 mod diff;
 mod document;
 mod draft;
@@ -19,6 +20,7 @@ mod read;
 pub mod setup;
 mod step;
 mod summary;
+mod typed;
 mod userdata;
 mod withheld;
 
@@ -63,5 +65,6 @@ pub use read::list::STEPS_VERSION;
 pub use read::plain_path;
 pub use step::{Class, Step, StepHash, StepId, items};
 pub use summary::Edit;
+pub use typed::Document;
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
 pub use withheld::{Barred, Withheld};

@@ -12,6 +12,7 @@ use muster_authoring::new_file::require_unused;
 use muster_cluster::file::read::folder;
 use muster_console::context::CommandContext;
 use muster_engine::compile::{Listed, find_recipe, recipes};
+use muster_files::Disk;
 use muster_recipe::Recipe;
 use muster_types::ClusterName;
 use schemars::JsonSchema;
@@ -83,7 +84,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             chosen(&name, &folder).map_err(|hint| Failure::usage(format!("unknown recipe `{name}`"), hint))?
         }
         None => {
-            offer(&recipes(&folder));
+            offer(&recipes(&*Disk::within(None), &folder));
             ask("Recipe for the nodes", NONE, |answer| chosen(answer, &folder))?
         }
     };
@@ -159,6 +160,6 @@ fn chosen(name: &str, folder: &Path) -> Result<Option<Recipe>, String> {
     if name == NONE {
         return Ok(None);
     }
-    let listed = find_recipe(folder, name)?;
+    let listed = find_recipe(&*Disk::within(None), folder, name)?;
     listed.recipe.map(Some).map_err(|_| format!("it has mistakes; `muster recipe show {name}` lists them"))
 }

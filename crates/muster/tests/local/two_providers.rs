@@ -15,6 +15,7 @@ use muster_engine::compile::{Compiled, Options, Source, compile};
 use muster_engine::{
     Drain, Engine, EngineConfig, Exit, Level, Limits, Outcome, Overrides, Providers, SystemClock, TransportLinks,
 };
+use muster_files::Disk;
 use muster_pki::Authority;
 use muster_plan::Policy;
 use muster_provider::{
@@ -157,8 +158,15 @@ impl Factory for Named {
 
 fn cluster() -> Compiled {
     let factories: [Arc<dyn Factory>; 2] = [Arc::new(Named("local")), Arc::new(Named("other"))];
-    let options =
-        Options { provider: None, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+    let options = Options {
+        provider: None,
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     let source = Source { path: "cluster.yaml".to_owned(), text: FILE.into(), folder: "/nonexistent".into() };
     compile(source, &options).unwrap()
 }

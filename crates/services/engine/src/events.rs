@@ -10,8 +10,8 @@ use muster_types::{ClusterName, NodeName, Phase, RunId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use crate::compile::redact::Redactor;
 use crate::config::EngineConfig;
-use crate::redact::Redactor;
 
 /// Maximum number of events that wait for the log; when it is reached, the emitter writes them before it continues.
 const PENDING_MAX: usize = 1024;

@@ -20,6 +20,7 @@ mod compile {
     mod relations;
     mod released;
     mod speed;
+    mod survey;
     mod templates;
     mod variables;
 }

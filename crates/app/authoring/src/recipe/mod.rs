@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_engine::compile::{Listed, Rejected, find_recipe};
+use muster_files::Disk;
 use muster_recipe::Recipe;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -48,7 +49,7 @@ pub struct RecipeRole<'a> {
 
 /// Finds a recipe that has no mistakes; also returns where it is from.
 pub fn usable(folder: &Path, name: &str) -> Result<(Recipe, String), Failure> {
-    let listed = find_recipe(folder, name)
+    let listed = find_recipe(&*Disk::within(None), folder, name)
         .map_err(|hint| Failure::usage(format!("unknown recipe `{name}`"), format!("{hint}; `muster recipe ls`")))?;
     let from = origin(&listed);
     let rejected =

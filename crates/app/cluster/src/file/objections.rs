@@ -2,7 +2,7 @@
 
 use muster_app::error::Failure;
 use muster_doc::Diagnostic;
-use muster_engine::compile::{Compiled, within};
+use muster_engine::compile::Compiled;
 use muster_engine::{Engine, Prepared};
 use muster_store::ClusterRecord;
 
@@ -12,7 +12,7 @@ use crate::file::saved_files;
 /// For a file that is only checked.
 pub async fn check(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     // Most files have none, and are checked without the state.
-    if within(context.reach.clone(), || compiled.objections(|| None)).is_empty() {
+    if compiled.objections(|| None).is_empty() {
         return Ok(());
     }
     let record = record_of(compiled, context).await?;
@@ -46,7 +46,7 @@ pub(crate) async fn check_plan(
 
 fn find(compiled: &Compiled, record: Option<&ClusterRecord>, context: &Context) -> Vec<Diagnostic> {
     let applied = || saved_files::compile(record?, context).ok().filter(|applied| applied.version.is_some());
-    within(context.reach.clone(), || compiled.objections(applied))
+    compiled.objections(applied)
 }
 
 fn refuse(compiled: &Compiled, diagnostics: Vec<Diagnostic>) -> Result<(), Failure> {

@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
-use muster_engine::compile::{self, Compiled, KeptDefaults, Reach, Retained};
+use muster_engine::compile::files::Files;
+use muster_engine::compile::{self, Compiled, KeptDefaults, Retained};
+use muster_files::{Disk, Reach};
 use muster_provider::Factory;
 use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use muster_types::ClusterName;
@@ -82,18 +84,36 @@ impl Context {
     /// The same for commands that only read the file, which need not have its provider.
     pub fn compile_to_read(&self, file: Option<&Path>, reading: &ReadOptions) -> Result<Compiled, Failure> {
         let source = source(file, self.reach.as_ref())?;
-        let compiled =
-            self.allowing_missing_providers(|factories| self.compile_with(source.clone(), reading, factories));
+        let compiled = self.allowing_missing_providers(|factories| {
+            self.compile_with(source.clone(), &self.files(), reading, factories)
+        });
         compiled.inspect(|compiled| self.show_warnings(compiled))
     }
 
     pub fn compile_source(&self, source: compile::Source, reading: &ReadOptions) -> Result<Compiled, Failure> {
-        self.compile_with(source, reading, &self.factories()?).inspect(|compiled| self.show_warnings(compiled))
+        self.compile_with(source, &self.files(), reading, &self.factories()?)
+            .inspect(|compiled| self.show_warnings(compiled))
+    }
+
+    /// The same as `compile` without warnings. `files` then knows what was read, also if the cluster file has mistakes.
+    pub fn compile_from(
+        &self,
+        file: &Path,
+        files: &Arc<dyn Files>,
+        reading: &ReadOptions,
+    ) -> Result<Compiled, Failure> {
+        self.compile_with(source(Some(file), self.reach.as_ref())?, files, reading, &self.factories()?)
+    }
+
+    /// The files that a cluster file of this command may refer to.
+    pub fn files(&self) -> Arc<dyn Files> {
+        Disk::within(self.reach.clone())
     }
 
     fn compile_with(
         &self,
         source: compile::Source,
+        files: &Arc<dyn Files>,
         reading: &ReadOptions,
         factories: &[Arc<dyn Factory>],
     ) -> Result<Compiled, Failure> {
@@ -110,12 +130,13 @@ impl Context {
             agent: reading.agent,
             profiles: &reading.profiles,
             factories,
+            files,
         };
-        compile::within(self.reach.clone(), || match format {
+        match format {
             Some(format) => format.compile(source, &options, reading.nodes.as_deref(), &self.paths),
             None => compile::compile_retaining(source, &options, &reading.retained, &reading.kept_defaults)
                 .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics }),
-        })
+        }
     }
 
     /// Adds the kept defaults of the cluster that a file describes, if that exists.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use muster_app::error::Failure;
 use muster_doc::{Diagnostic, Node, Tree, codes};
 use muster_engine::compile::Compiled;
-use muster_engine::compile::local_commands::output;
+use muster_files::local_commands::output;
 use muster_pki::Secrets;
 use muster_spec::{ClusterSpec, SecretSource, SecretSpec};
 use muster_types::Redacted;

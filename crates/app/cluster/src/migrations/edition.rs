@@ -19,5 +19,7 @@ pub(super) fn record_defaults(cluster: &mut StoredCluster, context: &Context) ->
 
 /// The values of a version that has recorded none. A cluster that has lost its record is adopted before its conversion.
 pub(crate) fn of_version(bundle: &Bundle) -> Result<KeptDefaults, Failure> {
-    with_source(bundle, |source, _| FormerDefaults::read(source, &bundle.reading.profiles).of_stored_version())
+    with_source(bundle, |source, files, _| {
+        FormerDefaults::read(source, files, &bundle.reading.profiles).of_stored_version()
+    })
 }

@@ -22,8 +22,8 @@ fn with_text(mut bundle: Bundle) -> Result<Option<Bundle>, Failure> {
     if !bundle.files.iter().any(|(path, content)| is_no_text(path, content)) {
         return Ok(None);
     }
-    let tables: Vec<_> = with_source(&bundle, |source, root| {
-        let paths = stored_tables(source, &bundle.reading.profiles);
+    let tables: Vec<_> = with_source(&bundle, |source, files, root| {
+        let paths = stored_tables(source, files, &bundle.reading.profiles);
         paths.iter().filter_map(|path| plain(path).strip_prefix(root).map(Path::to_owned).ok()).collect()
     })?;
 

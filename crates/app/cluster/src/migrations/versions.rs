@@ -1,9 +1,12 @@
 //! Gives the steps access to the stored versions of a cluster.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use muster_app::error::Failure;
-use muster_engine::compile::{self, Source};
+use muster_engine::compile::Source;
+use muster_engine::compile::files::Files;
+use muster_files::Disk;
 use muster_store::Write;
 use muster_store_sql::migrations::StoredCluster;
 
@@ -40,8 +43,11 @@ pub(super) fn convert_all(
     Ok(())
 }
 
-/// Unpacks a bundle, and calls `read` with its cluster file and the folder that stands for `/`.
-pub(super) fn with_source<T>(bundle: &Bundle, read: impl FnOnce(&Source, &Path) -> T) -> Result<T, Failure> {
+/// Unpacks a bundle, and calls `read` with its cluster file, its other files and the folder that stands for `/`.
+pub(super) fn with_source<T>(
+    bundle: &Bundle,
+    read: impl FnOnce(&Source, &Arc<dyn Files>, &Path) -> T,
+) -> Result<T, Failure> {
     let temporary = tempfile::tempdir()?;
     bundle.unpack(temporary.path())?;
     let (file, reach) = bundle.main_file(temporary.path())?;
@@ -49,5 +55,5 @@ pub(super) fn with_source<T>(bundle: &Bundle, read: impl FnOnce(&Source, &Path) 
     let source = Source { path: file.display().to_string(), text, folder: folder(&file) };
 
     let root = reach.root.clone();
-    Ok(compile::within(Some(reach), || read(&source, &root)))
+    Ok(read(&source, &Disk::within(Some(reach)), &root))
 }

@@ -13,7 +13,6 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_engine::compile::{read_bounded, within};
 use muster_pki::named::{Authorities, CaError};
 use muster_types::Redacted;
 use muster_types::text;
@@ -30,11 +29,8 @@ pub fn read(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_bytes(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
-    let bad =
-        |reason: &str| Failure::new(format!("cannot read {}: {reason}", path.display()), "", ExitStatus::BAD_FILE);
-    within(context.reach.clone(), || read_bounded(path))
-        .map_err(|reason| bad(&reason))?
-        .ok_or_else(|| bad("it is too large"))
+    let read = context.files().read(path);
+    read.map_err(|reason| Failure::new(format!("cannot read {}: {reason}", path.display()), "", ExitStatus::BAD_FILE))
 }
 
 /// An error about the content of a file.

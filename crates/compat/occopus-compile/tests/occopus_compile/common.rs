@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_engine::compile::{Compiled, Member, Members, Options, Rejected, RenderFault, Rendered, Source};
+use muster_files::Disk;
 use muster_occopus_compile::{Occopus, compile};
 use muster_provider::{Factory, MachineKind, OpenContext, Provider, ProviderError};
 use muster_types::NodeName;
@@ -39,7 +40,15 @@ pub(crate) fn compile_for(
     occopus: Occopus<'_>,
 ) -> Result<Compiled, Box<Rejected>> {
     let factories: [Arc<dyn Factory>; 1] = [Arc::new(Local)];
-    let options = Options { provider, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+    let options = Options {
+        provider,
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     compile(source, &options, occopus).map_err(Box::new)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use muster_doc::{Diagnostic, SourceMap, Tree, parse};
 use muster_engine::compile::{Compiled, Options, Rejected, RenderFault, Source};
+use muster_files::Disk;
 use muster_occopus_compile::{Commands, CompiledExt as _, NodeDefinitions, Occopus, compile, infra_id, node_id};
 use muster_provider::Factory;
 use muster_types::ClusterName;
@@ -143,7 +144,15 @@ fn infrastructures_of_one_name_live_side_by_side() {
         let occopus = Occopus { definitions: NodeDefinitions::Given(&definitions), infra_id, ..Occopus::default() };
         let source = file("infra.yaml", "infra_name: a\nuser_id: u\nnodes: [{ name: n, type: t }]\n");
         let provider = Some("local");
-        let options = Options { provider, image: None, name, agent: None, profiles: &[], factories: &factories };
+        let options = Options {
+            provider,
+            image: None,
+            name,
+            agent: None,
+            profiles: &[],
+            factories: &factories,
+            files: &Disk::within(None),
+        };
         taken(compile(source, &options, occopus).map_err(Box::new))
     };
     let plain = compile_as(None, None);

@@ -8,6 +8,7 @@ const PROGRAM: &[&str] = &[
     "crates/app/common",
     "crates/app/cluster",
     "crates/app/operations",
+    "crates/services/compile",
     "crates/services/engine",
     "crates/services/agent",
     "crates/core/plan",
@@ -77,7 +78,13 @@ pub const SOAKS: &[Soak] = &[
                over, no lost node, and an empty plan. Another test crashes at every single call of a build, a change \
                and a removal. With simulated agents, 5,000 seeds roll out good and bad edits under crashes, lost \
                messages and nodes that are off (`rollouts`).",
-        sources: &[&["crates/services/engine", "crates/core/plan", "crates/core/spec", "crates/core/cloudinit"]],
+        sources: &[&[
+            "crates/services/compile",
+            "crates/services/engine",
+            "crates/core/plan",
+            "crates/core/spec",
+            "crates/core/cloudinit",
+        ]],
         // Without optimisation, most of the time goes into parsing documents.
         work: Work::Tests(Tests::new(
             "-p muster-engine --test engine \

@@ -35,7 +35,7 @@ const RULES: [Rule; 2] = [
             ),
             ("backup-runner/src/restic.rs", "the output of restic is a stream without a limit"),
             ("backup-runner/src/test_restore.rs", "it reads the beginning of such a stream"),
-            ("engine/src/compile/load/local_commands.rs", "the user's command needs the user's terminal"),
+            ("files/src/local_commands.rs", "the user's command needs the user's terminal"),
         ],
     },
     Rule {

@@ -24,7 +24,7 @@ const ONLY_IN_BASE: [(&str, &str); 5] = [
     ("Command::new(\"curl\")", "use `muster_http_api::HttpClient`"),
 ];
 
-/// Forbidden in `crates/core`, which gets time, randomness and all other external input as arguments.
+/// Forbidden in `crates/core` and in the compiler, which get time, randomness and all other external input as arguments.
 const NOT_IN_CORE: [&str; 16] = [
     "tokio",
     "async fn",
@@ -68,7 +68,8 @@ fn complaints_of(file: &File) -> Vec<String> {
     if openings.any(|opening| opening != "```text") {
         complaints.push(format!("{path}: examples in comments are not run; write a test, or mark the block as `text`"));
     }
-    let in_core = file.path.starts_with("crates/core") && file.path.components().any(|part| part.as_os_str() == "src");
+    let in_core = ["crates/core", "crates/services/compile"].iter().any(|pure| file.path.starts_with(pure))
+        && file.path.components().any(|part| part.as_os_str() == "src");
     let is_test = file.path.iter().any(|part| part == "tests" || part == "tests.rs");
     let is_exempt = is_test || file.path.starts_with("crates/base") || file.path.starts_with("crates/dev");
     for (number, line) in file.text.lines().enumerate() {

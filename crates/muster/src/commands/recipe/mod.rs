@@ -17,6 +17,7 @@ use muster_authoring::recipe::{ListedRecipe, describe, origin};
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_engine::compile::recipes;
+use muster_files::Disk;
 use muster_recipe::Recipe;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -144,7 +145,7 @@ fn role_names(recipe: &Recipe) -> String {
 }
 
 fn list(folder: &Path, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let found = recipes(folder);
+    let found = recipes(&*Disk::within(None), folder);
     if !context.printer.is_text() {
         let recipes = found.iter().map(describe).collect();
         context.printer.json(&RecipeList { version: VERSION, recipes })?;

@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 
 use crate::Limits;
 use crate::agents::link::AgentLinks;
+use crate::compile::redact::Redactor;
 use crate::lease::Clock;
 use crate::providers::Providers;
-use crate::redact::Redactor;
 
 /// The components and settings of an engine.
 #[derive(Clone)]

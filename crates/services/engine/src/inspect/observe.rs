@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+pub use muster_compile::GROUP_TAG;
 use muster_plan::{Assignment, MachineState as Planned, Observed, Recorded};
 use muster_provider::{Machine, MachineState, Status, Tags};
 use muster_stdx::{Backoff, chain};
@@ -40,9 +41,6 @@ pub fn current_hosts(cluster: Option<&ClusterRecord>, providers: &Providers) -> 
     }
     reading
 }
-
-/// The name of a machine's node without its number. That is its group, unless the file has renamed the group.
-pub const GROUP_TAG: &str = "muster.group";
 
 /// The hash of the machine's definition, so that a lost state can be rebuilt completely.
 pub(crate) const MADE_FROM_TAG: &str = "muster.made-from";

@@ -26,7 +26,7 @@ use crate::node::executed_commands::{Rendering, as_run, record_ran_as};
 use crate::node::from_owner::{downloads, packages};
 use crate::node::name_list::some;
 use crate::node::volumes::presence;
-use crate::node::{checks, owner_tasks, turns};
+use crate::node::{checks, content, owner_tasks, turns};
 use crate::planning::change_rules::gate;
 use crate::recovery::lineage;
 use crate::resources::backups::restore::NodeRestore;
@@ -238,6 +238,7 @@ pub(crate) async fn apply(
     reloads: Reloads,
 ) -> Result<(), Stop> {
     node.run.config.links.store_derived_secrets();
+    Box::pin(content::supply(node, link.as_ref(), &rendered.document)).await?;
     let is_on_trial = Box::pin(begin_trial(node)).await?;
     let reload = reloads == Reloads::Always;
     let limit = node.desired.and_then(|desired| desired.timeout);

@@ -8,8 +8,8 @@ use muster_types::{NodeName, Phase};
 use tokio::time::Instant;
 
 use crate::agents::link::{AgentLink, Invitation, LinkError};
+use crate::compile::sections::networks::{CHOOSE_NETWORK, mismatch};
 use crate::inspect::health_checks::is_starting;
-use crate::members::networks::{CHOOSE_NETWORK, mismatch};
 use crate::members::seeds::is_missing;
 use crate::members::vpn::{self, INVITED};
 use crate::node::context::NodeRun;

@@ -3,6 +3,7 @@
 pub(crate) mod checks;
 pub(crate) mod config_diff;
 pub(crate) mod configure;
+mod content;
 pub(crate) mod context;
 pub(crate) mod data;
 pub(crate) mod drain;

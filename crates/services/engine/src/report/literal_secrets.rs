@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 
 /// Replaces a value.
-pub const MARK: &str = crate::redact::MARK;
+pub const MARK: &str = crate::compile::redact::MARK;
 /// Parts of the names of secret settings.
 const WORDS: &str = r"passw|passphrase|secret|token|credential|bearer|(?:api|access|private)[_-]?key|[_-]key\b|(?:\b|_)(?:pass|pwd|psk)\b";
 /// The values of settings such as `PasswordAuthentication`, which reviewers need to see.

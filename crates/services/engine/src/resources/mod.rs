@@ -14,12 +14,10 @@ pub(crate) mod expiry;
 mod firewall;
 pub(crate) mod kind;
 mod networks;
-pub mod notify;
 pub(crate) mod orders;
 mod port_filters;
 pub(crate) mod resource;
 pub(crate) mod reverted_ports;
-pub mod schedules;
 pub(crate) mod volumes;
 mod vpn;
 

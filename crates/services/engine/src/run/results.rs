@@ -63,7 +63,10 @@ impl Parts {
         emitter: &Emitter,
         begun: Instant,
     ) -> Outcome {
-        self.nodes.iter_mut().for_each(|node| emitter.redactor.clean_outcome(node));
+        for node in &mut self.nodes {
+            let texts = node.step.iter_mut().chain([&mut node.reason, &mut node.hint]).chain(&mut node.log);
+            texts.for_each(|text| emitter.redactor.clean(text));
+        }
         self.leftovers.iter_mut().for_each(|text| emitter.redactor.clean(text));
         let exit = if self.interrupted {
             Exit::Interrupted

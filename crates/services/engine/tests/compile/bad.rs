@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use muster_doc::{Diagnostic, SourceMap, codes, documents, report};
 use muster_engine::compile::{Options, Source, compile};
+use muster_files::Disk;
 use muster_provider::Factory;
 
 use super::common::{Named, compile_in};
@@ -65,7 +66,15 @@ fn nodes_without_agents_are_refused_wherever_that_is_set() {
         let source = Source { path: "cluster.yaml".into(), text: text.into(), folder: PathBuf::new() };
         compile(
             source,
-            &Options { provider: None, image: None, name: None, agent, profiles: &[], factories: &factories },
+            &Options {
+                provider: None,
+                image: None,
+                name: None,
+                agent,
+                profiles: &[],
+                factories: &factories,
+                files: &Disk::within(None),
+            },
         )
     };
     let (plain, without) = ("cluster: a\ngroups: { web: {} }\n", "cluster: a\ngroups: { web: { agent: false } }\n");

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Tree};
 use muster_engine::compile::{Compiled, Members, Options, Rejected, RenderFault, Rendered, Source, compile};
+use muster_files::{Disk, Reach};
 use muster_provider::{Factory, MachineKind, OpenContext, Provider, ProviderError};
 use muster_types::NodeName;
 
@@ -66,10 +67,32 @@ pub(crate) fn compile_in(
     provider: Option<&str>,
     known: &[&'static str],
 ) -> Result<Compiled, Box<Rejected>> {
+    compile_within(None, folder, path, text, provider, known)
+}
+
+pub(crate) fn compile_within(
+    reach: Option<Reach>,
+    folder: &Path,
+    path: &str,
+    text: &[u8],
+    provider: Option<&str>,
+    known: &[&'static str],
+) -> Result<Compiled, Box<Rejected>> {
     let factories: Vec<Arc<dyn Factory>> = known.iter().map(|name| Arc::new(Named(name)) as Arc<dyn Factory>).collect();
     let source = Source { path: path.to_owned(), text: text.to_vec(), folder: folder.to_owned() };
-    compile(source, &Options { provider, image: None, name: None, agent: None, profiles: &[], factories: &factories })
-        .map_err(Box::new)
+    compile(
+        source,
+        &Options {
+            provider,
+            image: None,
+            name: None,
+            agent: None,
+            profiles: &[],
+            factories: &factories,
+            files: &Disk::within(reach),
+        },
+    )
+    .map_err(Box::new)
 }
 
 pub(crate) fn compiled(text: &str) -> Compiled {

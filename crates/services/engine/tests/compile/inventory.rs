@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use muster_engine::compile::{Reach, within};
+use muster_files::Reach;
 
-use super::common::compile_in;
+use super::common::{compile_in, compile_within};
 
 const WRITTEN: &str = "a file can be written";
 
@@ -67,8 +67,10 @@ fn a_copy_has_the_hosts_of_the_original_without_its_environment() {
     let folder = tempfile::tempdir().expect("a folder");
     let write = |text: &str| fs_err::write(folder.path().join("hosts.ini"), text).expect(WRITTEN);
     let text = "cluster: lab\ngroups: { web: { hosts: { inventory: hosts.ini } } }\n";
-    let read = || compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"]).ok();
-    let as_copy = || within(Some(Reach { root: folder.path().to_owned(), mounts: false }), read);
+    let within =
+        |reach| compile_within(reach, folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"]).ok();
+    let read = || within(None);
+    let as_copy = || within(Some(Reach { root: folder.path().to_owned(), mounts: false }));
     write("w1 ansible_host=\"n{{ lookup('env', 'PATH') | length }}\"\n");
     assert!(as_copy().is_none());
     for (path, list) in read().unwrap().host_lists {
@@ -83,11 +85,12 @@ fn a_copy_has_the_hosts_of_the_original_without_its_environment() {
 fn a_skipped_entry_is_refused_unless_it_is_ignored_or_was_applied() {
     let folder = tempfile::tempdir().expect("a folder");
     fs_err::write(folder.path().join("lab.yml"), "a: { hosts: n1 }\nb: { hosts: [n2] }\n").expect(WRITTEN);
-    let read = |more: &str| {
+    let within = |reach, more: &str| {
         let text = format!("cluster: lab\ngroups: {{ web: {{ hosts: {{ inventory: lab.yml, {more} }} }} }}\n");
-        compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"])
+        compile_within(reach, folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"])
     };
-    let copy = |mounts| within(Some(Reach { root: folder.path().to_owned(), mounts }), || read(""));
+    let read = |more: &str| within(None, more);
+    let copy = |mounts| within(Some(Reach { root: folder.path().to_owned(), mounts }), "");
 
     assert!(read("").err().unwrap().diagnostics[0].message.starts_with("lab.yml: `b.hosts` cannot be read"));
     assert!(copy(false).is_err());

@@ -7,6 +7,7 @@ use muster_engine::DesiredState as _;
 use muster_engine::compile::{
     Compiled, FormerDefaults, KeptDefaults, NodeValues, Options, Retained, Source, compile_retaining, kept_in_document,
 };
+use muster_files::Disk;
 use muster_provider::Factory;
 
 use super::common::{Named, compiled, members, name, refused};
@@ -48,13 +49,20 @@ impl Checkout {
     }
 
     fn former(&self, text: &str) -> KeptDefaults {
-        FormerDefaults::read(&self.source(text), &[]).of_applied_file()
+        FormerDefaults::read(&self.source(text), &Disk::within(None), &[]).of_applied_file()
     }
 
     fn compile(&self, text: &str, kept: &KeptDefaults) -> Compiled {
         let factories: [Arc<dyn Factory>; 1] = [Arc::new(Named("local"))];
-        let options =
-            Options { provider: None, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+        let options = Options {
+            provider: None,
+            image: None,
+            name: None,
+            agent: None,
+            profiles: &[],
+            factories: &factories,
+            files: &Disk::within(None),
+        };
         compile_retaining(self.source(text), &options, &Retained::default(), kept).unwrap_or_else(|rejected| {
             panic!("{}", muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100))
         })
@@ -117,7 +125,8 @@ groups:
         let opens_redis = master.lines().any(|line| line.contains("dport") && line.contains("6379"));
         [opens_redis, master.contains("--cqueue-anyone"), worker.contains("worker --user root")]
     };
-    let stored = |text: &str| FormerDefaults::read(&checkout.source(text), &[]).of_stored_version();
+    let stored =
+        |text: &str| FormerDefaults::read(&checkout.source(text), &Disk::within(None), &[]).of_stored_version();
 
     let mut kept = stored(text);
     assert_eq!(openings(text, &kept), [true, true, true]);

@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use muster_doc::Diagnostic;
-use muster_engine::compile::{Compiled, Options, Reach, Rejected, Source, compile, within};
+use muster_engine::compile::{Compiled, Options, Rejected, Source, compile};
+use muster_files::{Disk, Reach};
 use muster_pki::Secrets;
 use muster_provider::Factory;
 use muster_types::{NodeName, Redacted};
 
-use super::common::{Named, compile_in, members};
+use super::common::{Named, compile_within, members};
 
 /// Compiles the first of some files that stand in one folder.
 fn compile_files(files: &[(&str, &str)], profiles: &[&str]) -> Result<Compiled, Rejected> {
@@ -27,8 +28,15 @@ fn compile_files(files: &[(&str, &str)], profiles: &[&str]) -> Result<Compiled, 
         text: text.into(),
         folder: folder.path().join(path).parent().expect("a folder").to_owned(),
     };
-    let options =
-        Options { provider: None, image: None, name: None, agent: None, profiles: &profiles, factories: &factories };
+    let options = Options {
+        provider: None,
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &profiles,
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     compile(source, &options)
 }
 
@@ -163,7 +171,7 @@ fn files_from_elsewhere_reach_each_other_only() {
     let read = |source: &str, mounts: bool| {
         let text = format!("cluster: x\ngroups:\n  a:\n    files: {{ /x: {{ source: {source} }} }}\n");
         let reach = Reach { root: root.clone(), mounts };
-        within(Some(reach), || compile_in(&folder, "c.yaml", text.as_bytes(), None, &["local"]))
+        compile_within(Some(reach), &folder, "c.yaml", text.as_bytes(), None, &["local"])
     };
     for sent in ["../notes", "/home/notes"] {
         assert!(read(sent, false).is_ok(), "{sent}");
@@ -176,7 +184,7 @@ fn files_from_elsewhere_reach_each_other_only() {
     let mounts = |mounts: bool| {
         let text = b"cluster: x\ngroups:\n  a:\n    mounts: { /srv/site: /usr }\n";
         let reach = Reach { root: root.clone(), mounts };
-        within(Some(reach), || compile_in(&folder, "c.yaml", text, None, &["local"])).is_ok()
+        compile_within(Some(reach), &folder, "c.yaml", text, None, &["local"]).is_ok()
     };
     assert_eq!([mounts(true), mounts(false)], [true, false]);
 }

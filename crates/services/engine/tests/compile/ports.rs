@@ -10,6 +10,7 @@ use muster_cloudinit::{StepKind, parse_document};
 use muster_engine::compile::{
     Compiled, FormerDefaults, NodeValues, Options, Rendered, Retained, Source, compile_retaining,
 };
+use muster_files::Disk;
 use muster_provider::Factory;
 
 use super::common::{Named, compile_in, members, name, refused};
@@ -185,9 +186,16 @@ fn a_stored_version_of_an_earlier_release_has_no_filter_but_its_next_file_has() 
     let text = format!("cluster: lab\n{MONITOR}").into_bytes();
     let source = Source { path: "cluster.yaml".to_owned(), text, folder: "/nonexistent".into() };
     let factories: [Arc<dyn Factory>; 2] = [Arc::new(Named("local")), Arc::new(Named("ssh"))];
-    let options =
-        Options { provider: None, image: None, name: None, agent: None, profiles: &[], factories: &factories };
-    let mut kept = FormerDefaults::read(&source, &[]).of_stored_version();
+    let options = Options {
+        provider: None,
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
+    let mut kept = FormerDefaults::read(&source, &Disk::within(None), &[]).of_stored_version();
 
     let stored = compile_retaining(source.clone(), &options, &Retained::default(), &kept).unwrap();
     assert_eq!(filter(&stored, "monitor-1"), None);

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_engine::compile::{Compiled, Options, Source};
 use muster_engine::{DesiredState as _, Exit, Outcome, Providers};
+use muster_files::Disk;
 use muster_occopus_compile::{NodeDefinitions, Occopus, compile};
 use muster_plan::{Policy, Verb};
 use muster_provider::fake::{Fault, Gate, Operation};
@@ -54,8 +55,15 @@ fn with_commands(workers: u32, health: &str, commands: &str) -> Compiled {
     let definitions = [file("definitions.yaml", definitions)];
     let occopus = Occopus { definitions: NodeDefinitions::Given(&definitions), ..Occopus::default() };
     let factories: [Arc<dyn Factory>; 1] = [Arc::new(Fake)];
-    let options =
-        Options { provider: Some("fake"), image: None, name: None, agent: None, profiles: &[], factories: &factories };
+    let options = Options {
+        provider: Some("fake"),
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     compile(file("infra.yaml", infra), &options, occopus).unwrap_or_else(|rejected| {
         panic!("{}", muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100))
     })

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use muster_doc::{SourceMap, Tree, parse};
 use muster_engine::compile::{Compiled, DesiredNode, Members, NodeValues, Options, RenderFault, Rendered, Source};
 use muster_engine::{DesiredState, Exit, Providers};
+use muster_files::Disk;
 use muster_occopus_compile::{NodeDefinitions, Occopus, compile};
 use muster_plan::{Plan, Verb};
 use muster_provider::Factory;
@@ -134,7 +135,15 @@ fn compiled(source: Source) -> Compiled {
     let occopus = Occopus { definitions: NodeDefinitions::Given(&definitions), ..Occopus::default() };
     let factories: [Arc<dyn Factory>; 1] = [Arc::new(Fake)];
     let provider = Some("fake");
-    let options = Options { provider, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+    let options = Options {
+        provider,
+        image: None,
+        name: None,
+        agent: None,
+        profiles: &[],
+        factories: &factories,
+        files: &Disk::within(None),
+    };
     compile(source, &options, occopus).unwrap_or_else(|rejected| {
         panic!("{}", muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100))
     })

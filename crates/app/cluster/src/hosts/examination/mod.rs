@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use muster_app::env::{SSH_CONFIG, SUDO_PASSWORD};
 use muster_app::error::Failure;
 use muster_engine::compile::recipes;
+use muster_files::Disk;
 use muster_provider::Finding;
 pub use muster_provider::Verdict;
 use muster_recipe::Recipe;
@@ -71,7 +72,8 @@ pub fn targets(list: &str) -> Result<Vec<Target>, Failure> {
 
 /// Asks for the passwords that the hosts need, if somebody can answer.
 pub async fn examine(list: &str, context: &Context) -> Result<HostExamination, Failure> {
-    let recipes: Vec<Recipe> = recipes(Path::new(".")).into_iter().filter_map(|listed| listed.recipe.ok()).collect();
+    let recipes: Vec<Recipe> =
+        recipes(&*Disk::within(None), Path::new(".")).into_iter().filter_map(|listed| listed.recipe.ok()).collect();
     examine_targets(&targets(list)?, &recipes, context).await
 }
 

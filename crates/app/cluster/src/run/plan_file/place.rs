@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use muster_app::paths::plain;
-use muster_engine::compile::Reach;
+use muster_files::Reach;
 use serde::{Deserialize, Serialize};
 
 /// All paths are those of the user's machine, also if a controller has made the plan.

@@ -8,14 +8,10 @@ pub(crate) mod fixed_addresses;
 mod network;
 pub(crate) mod plan;
 pub(crate) mod run;
-mod settings;
 mod state;
 
+pub(crate) use muster_compile::sections::vpn::VpnSection;
+pub use muster_compile::sections::vpn::{INVITED, Settings};
 pub use network::{Invitation, Member, Network, Person, TunnelEnd};
-pub use settings::Settings;
-pub(crate) use settings::VpnSection;
 pub use state::Vpn;
 pub(crate) use state::{other_addresses, site_address};
-
-/// The provider of machines that join by an invitation, and are reached only through the hubs.
-pub const INVITED: &str = "invited";

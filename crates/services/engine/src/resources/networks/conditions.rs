@@ -6,7 +6,7 @@ use muster_api::{Condition, GOSSIP_PORT, HealthState, MemberStatus, NodeStatus, 
 use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp, fold_names};
 
 use crate::agents::link::Replies;
-use crate::members::networks::{CHOOSE_NETWORK, mismatch};
+use crate::compile::sections::networks::{CHOOSE_NETWORK, mismatch};
 use crate::members::rings::{names, separated, views};
 
 /// After a boot, others may still count a node as failed for this long.

@@ -7,8 +7,8 @@ use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::{ResourceKind, fold_names};
 
 use super::{Machine, Transition};
+use crate::compile::sections::admissions::{describe, is_everybody};
 use crate::inspect::foreign_data::host_of;
-use crate::members::admissions::{describe, is_everybody};
 
 const ADMIT_EVERYBODY: &str = "name the ports under `admit` with `from: everybody`";
 

@@ -17,8 +17,8 @@ use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, Resourc
 use crate::EngineError;
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
+use crate::compile::sections::admissions::{CAN_FILTER, beyond, everybody};
 use crate::inspect::foreign_data::host_of;
-use crate::members::admissions::{CAN_FILTER, beyond, everybody};
 use crate::report::file_changes::Comparison;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use muster_cloudinit::GrantKind;
 use muster_engine::compile::{Compiled, Options, Source, compile};
+use muster_files::Disk;
 use muster_provider::Factory;
 use muster_provider::fake::{FakeCloud, FakeFactory};
 use muster_types::NodeName;
@@ -146,8 +147,15 @@ impl File {
 
         let source = Source { path: "cluster.yaml".to_owned(), text: text.into_bytes(), folder: "/nonexistent".into() };
         let factories: [Arc<dyn Factory>; 1] = [Arc::new(FakeFactory::new(cloud))];
-        let options =
-            Options { provider: None, image: None, name: None, agent: None, profiles: &[], factories: &factories };
+        let options = Options {
+            provider: None,
+            image: None,
+            name: None,
+            agent: None,
+            profiles: &[],
+            factories: &factories,
+            files: &Disk::within(None),
+        };
         compile(source, &options).unwrap_or_else(|rejected| {
             panic!("{}", muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100))
         })

@@ -1,0 +1,167 @@
+//! Computes the entries of `let` of a recipe, for templates and for conditions.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, to_plain_value, to_value};
+use muster_doc::{Diagnostic, SourceMap, Tree, codes};
+use muster_recipe::Function;
+
+use crate::context::{Asked, noting};
+
+/// Values that use each other are computed by nested calls. Computing all others in advance limits their depth.
+const ON_DEMAND_MAX: usize = 32;
+
+pub(crate) type Entries = Arc<[(String, Prepared)]>;
+/// Gets a template, and the earlier values.
+type Render = dyn Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>> + Send + Sync;
+
+/// `let` in templates. Only a template that uses a value waits for the nodes that it mentions, or fails with it.
+#[derive(Clone)]
+pub(crate) struct NamedValues {
+    entries: Entries,
+    results: Arc<[OnceLock<Computed>]>,
+    /// A value sees only those before it.
+    visible: usize,
+    /// `None` if all values are computed in advance.
+    render: Option<Arc<Render>>,
+}
+
+#[derive(Debug)]
+struct Computed {
+    result: Result<Tree, Vec<Diagnostic>>,
+    asked: Asked,
+}
+
+/// Decides conditions before any node exists, since they select ports, images and shared folders.
+pub(crate) struct Conditions<'a> {
+    pub(crate) templates: &'a mut Templates,
+    pub(crate) sources: &'a SourceMap,
+    pub(crate) cluster: &'a str,
+    pub(crate) provider: &'a str,
+}
+
+impl NamedValues {
+    /// Most templates use few of the values, and some values take time in proportion to the number of nodes.
+    pub(crate) fn on_demand(entries: &Entries, render: Arc<Render>) -> Self {
+        let values = Self::with_first(entries, entries.len().saturating_sub(ON_DEMAND_MAX), &*render);
+        Self { render: Some(render), ..values }
+    }
+
+    /// Computes the first `count` values.
+    fn with_first(
+        entries: &Entries,
+        count: usize,
+        render: impl Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>>,
+    ) -> Self {
+        let results = entries.iter().map(|_| OnceLock::new()).collect();
+        let values = Self { entries: Arc::clone(entries), results, visible: entries.len(), render: None };
+        for position in 0..count {
+            values.compute(position, &render);
+        }
+        values
+    }
+
+    fn compute(
+        &self,
+        position: usize,
+        render: impl Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>>,
+    ) -> &Computed {
+        self.results[position].get_or_init(|| {
+            let earlier = Value::from_object(Self { visible: position, ..self.clone() });
+            let (result, asked) = noting(|| render(&self.entries[position].1, earlier));
+            Computed { result, asked }
+        })
+    }
+
+    fn get(&self, name: &str) -> Option<&Computed> {
+        let position = self.entries[..self.visible].iter().rposition(|(other, _)| other == name)?;
+        match &self.render {
+            Some(render) => Some(self.compute(position, &**render)),
+            None => self.results[position].get(),
+        }
+    }
+
+    fn names(&self) -> BTreeSet<&str> {
+        self.entries[..self.visible].iter().map(|(name, _)| name.as_str()).collect()
+    }
+}
+
+impl fmt::Debug for NamedValues {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("NamedValues").field(&self.names()).finish()
+    }
+}
+
+impl Object for NamedValues {
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        let computed = self.get(key.as_str()?)?;
+        computed.asked.repeat();
+        Some(match &computed.result {
+            Ok(tree) => to_value(tree),
+            Err(found) => {
+                let hint = found.first().map_or("correct its template", |first| &first.hint);
+                Value::from(error_with_hint(format!("`let.{key}` cannot be computed: {}", reason(found)), hint))
+            }
+        })
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Values(self.names().into_iter().map(Value::from).collect())
+    }
+}
+
+impl Conditions<'_> {
+    pub(super) fn prepare(&mut self, function: &Function<'_>, out: &mut Vec<Diagnostic>) -> Entries {
+        let mut entries = Vec::new();
+        for (name, tree) in function.named_values() {
+            match self.templates.prepare(tree, self.sources) {
+                Ok(template) => entries.push((name.clone(), template)),
+                Err(mut found) => out.append(&mut found),
+            }
+        }
+        entries.into()
+    }
+
+    /// The names of the conditions that hold with these variables: those that are not false, empty, zero or null.
+    pub(super) fn holding(
+        &self,
+        function: &Function<'_>,
+        entries: &Entries,
+        vars: &Tree,
+        out: &mut Vec<Diagnostic>,
+    ) -> BTreeSet<String> {
+        let values = NamedValues::with_first(entries, entries.len(), |template, earlier| {
+            let scope = Value::from_pairs([
+                ("cluster", Value::from(self.cluster)),
+                ("provider", Value::from(self.provider)),
+                ("vars", to_value(&function.typed(vars))),
+                ("let", earlier),
+            ]);
+            self.templates.render(template, &scope, self.sources)
+        });
+
+        let mut holding = BTreeSet::new();
+        for when in function.parts.iter().flat_map(|part| part.conditions()) {
+            let value = match values.get(&when.value).map(|computed| &computed.result) {
+                None => vars.get(&when.value),
+                Some(Ok(tree)) => Some(tree),
+                Some(Err(found)) => {
+                    let message = format!("the condition `{}` cannot be decided: {}", when.value, reason(found));
+                    let hint = "a condition can use only `vars`, `cluster`, `provider` and earlier values of that kind";
+                    out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(when.span, "this condition"));
+                    None
+                }
+            };
+            if value.is_some_and(|tree| to_plain_value(tree).is_true()) {
+                holding.insert(when.value.clone());
+            }
+        }
+        holding
+    }
+}
+
+fn reason(found: &[Diagnostic]) -> &str {
+    found.first().map_or("", |first| &first.message)
+}

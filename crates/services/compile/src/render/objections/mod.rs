@@ -1,0 +1,135 @@
+//! Finds the objections to a file: mistakes that keep it from being applied, but not from being compiled.
+//!
+//! A stored version may have them, and must still serve healing, `start`, `down` and revocations. So only the commands that
+//! apply or check the file of a user ask for objections.
+
+mod accounts;
+mod contents;
+mod exposed_secrets;
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use muster_doc::template::Value;
+use muster_doc::{Diagnostic, Severity, Tree, codes, emit};
+use muster_types::{GroupName, NodeName};
+
+use self::exposed_secrets::ExposedSecrets;
+use super::derived::noting_secrets;
+use crate::Compiled;
+use crate::context::{ClusterView, noting};
+use crate::group::Group;
+
+struct Objection {
+    diagnostic: Diagnostic,
+    /// The text of the command that it is about. Editing a command has effects, so an unchanged one may stay.
+    command: Option<String>,
+}
+
+impl From<Diagnostic> for Objection {
+    fn from(diagnostic: Diagnostic) -> Self {
+        Self { diagnostic, command: None }
+    }
+}
+
+/// Whether a warning of the compiler announces a wrong result: a `no` that counts as true, or the word `None` in place of a value.
+fn is_objection(warning: &Diagnostic) -> bool {
+    [codes::READ_BOOL, codes::TEMPLATE_UNDEFINED].contains(&warning.code)
+}
+
+impl Compiled {
+    /// The warnings that are not among the objections.
+    pub fn harmless_warnings(&self) -> Vec<Diagnostic> {
+        self.warnings.iter().filter(|warning| !is_objection(warning)).cloned().collect()
+    }
+
+    /// Why the file must not be applied, sorted by position. `applied` gives the current version, if the cluster has one.
+    pub fn objections(&self, applied: impl FnOnce() -> Option<Self>) -> Vec<Diagnostic> {
+        let mut all = self.all_objections();
+        if all.iter().any(|(_, objection)| objection.command.is_some())
+            && let Some(mut applied) = applied()
+        {
+            // A new value of a secret is no edit of the command.
+            applied.give_secrets(self.secrets.clone());
+            let known = applied.all_objections();
+            all.retain(|(group, new)| {
+                new.command.is_none() || !known.iter().any(|(other, old)| other == group && old.command == new.command)
+            });
+        }
+
+        let mut found: Vec<Diagnostic> = all.into_iter().map(|(_, objection)| objection.diagnostic).collect();
+        let wrong_values = self.warnings.iter().filter(|warning| is_objection(warning));
+        found.extend(wrong_values.map(|warning| Diagnostic { severity: Severity::Error, ..warning.clone() }));
+        let mut seen = HashSet::new();
+        found.retain(|found| seen.insert((found.span, found.message.clone())));
+        found.sort_by_key(|found| found.span.map(|span| (span.source, span.start)));
+        self.without_secrets(found)
+    }
+
+    fn all_objections(&self) -> Vec<(GroupName, Objection)> {
+        let (members, samples) = self.trial_members();
+        let view = self.view(&members);
+        let mut nodes: BTreeSet<(NodeName, GroupName)> = samples.into_iter().collect();
+        for spec in &self.spec.groups {
+            // Hosts with other variables may get other entries.
+            let mut known_vars = BTreeSet::new();
+            let names = self.groups.get(&spec.name).map_or(&[][..], |group| &group.names);
+            let distinct =
+                spec.hosts().zip(names).filter(|(host, name)| name.is_some() && known_vars.insert(emit(&host.vars)));
+            nodes.extend(distinct.filter_map(|(_, name)| Some((name.clone()?, spec.name.clone()))));
+        }
+
+        let mut all = Vec::new();
+        for (node, name) in nodes {
+            let Some(group) = self.groups.get(&name) else { continue };
+            let (found, _) = noting(|| self.objections_of(&node, group, &view));
+            all.extend(found.into_iter().map(|objection| (name.clone(), objection)));
+        }
+        all
+    }
+
+    fn objections_of(&self, name: &NodeName, group: &Group, view: &Arc<ClusterView>) -> Vec<Objection> {
+        let Some(node) = view.node(name.as_str()) else { return Vec::new() };
+        let mut exposed = ExposedSecrets::default();
+        let mut found = Vec::new();
+        // A file of another program has no parts, but one cloud-config for each node.
+        if self.renderer.is_some()
+            && let Ok(node) = self.node_config(name, view)
+        {
+            found.extend(accounts::check(&node.config));
+            found.extend(self.check_contents(&node.config));
+        }
+        for part in group.parts(group.index_of(name)) {
+            let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view));
+            let (trees, uses_secrets) =
+                noting_secrets(|| self.render_inspecting(part, &scope, |tree, probe| exposed.examine(tree, probe)));
+            // The rendering for the node reports a template that fails.
+            for tree in trees.unwrap_or_default() {
+                // A sandbox copy has random letters in place of hashes and keys.
+                if !(uses_secrets && self.is_sandbox_copy()) {
+                    found.extend(accounts::check(&tree));
+                }
+                found.extend(self.check_contents(&tree));
+            }
+        }
+        found.into_iter().map(Objection::from).chain(exposed.objections()).collect()
+    }
+
+    fn check_contents(&self, config: &Tree) -> Vec<Diagnostic> {
+        list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders)).collect()
+    }
+}
+
+/// The value of a key of cloud-config, which may be spelled with dashes.
+fn value<'t>(tree: &'t Tree, key: &str) -> Option<&'t Tree> {
+    tree.get(key).or_else(|| tree.get(&key.replace('_', "-"))).filter(|value| !value.is_null())
+}
+
+/// The items under a key; a single value counts as one item.
+fn list<'t>(tree: &'t Tree, key: &str) -> &'t [Tree] {
+    value(tree, key).map_or(&[], |value| value.as_seq().unwrap_or(std::slice::from_ref(value)))
+}
+
+fn text<'t>(tree: &'t Tree, key: &str) -> &'t str {
+    value(tree, key).and_then(Tree::as_str).unwrap_or_default()
+}
