@@ -13,7 +13,7 @@ use crate::{Problem, SshError, Target};
 
 pub(crate) const READY: &str = "muster:ready ";
 /// `cat` exits when its standard input is closed, also because this process was killed. That ends the connection.
-const HOLD: &str = "exec /bin/sh -c 'echo muster:ready $SSH_CONNECTION; exec cat >/dev/null'";
+const HOLD: &str = "exec /bin/sh -c 'echo muster:ready $$ $SSH_CONNECTION; exec cat >/dev/null'";
 
 /// Runs on this machine after the log-in, and ends the connection in the same way.
 const HOLD_LOCALLY: &str = "LocalCommand=exec /bin/sh -c 'exec 3<&0; \
@@ -49,6 +49,8 @@ pub(crate) struct Connection {
     pub(crate) sockets: Sockets,
     /// The address that the host itself has in this connection.
     pub(crate) address: Option<IpAddr>,
+    /// The process on the host that ends with this connection.
+    pub(crate) process: Option<u32>,
     pub(crate) by_password: bool,
     child: parking_lot::Mutex<Child>,
     _input: Option<ChildStdin>,
@@ -81,11 +83,12 @@ impl Connection {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(words).spawn().map_err(no_program)?;
         let answer = tokio::time::timeout(limit, first_answer(&mut child)).await;
         let input = child.stdin.take();
-        let mut connection =
-            Self { address: None, by_password: false, child: parking_lot::Mutex::new(child), _input: input, sockets };
+        let child = parking_lot::Mutex::new(child);
+        let mut connection = Self { address: None, process: None, by_password: false, child, _input: input, sockets };
         match answer {
             Ok(Ok(line)) => {
                 connection.address = server_address(&line);
+                connection.process = line.split_whitespace().next().and_then(|number| number.parse().ok());
                 Ok(connection)
             }
             Ok(Err(greeting)) => {
@@ -144,7 +147,7 @@ pub(crate) async fn first_answer(child: &mut Child) -> Result<String, String> {
     Err(last)
 }
 
-/// Parses `CLIENT PORT SERVER PORT`.
+/// Parses `PROCESS CLIENT PORT SERVER PORT`.
 fn server_address(line: &str) -> Option<IpAddr> {
-    line.split_whitespace().nth(2)?.parse().ok().map(|address: IpAddr| address.to_canonical())
+    line.split_whitespace().nth(3)?.parse().ok().map(|address: IpAddr| address.to_canonical())
 }

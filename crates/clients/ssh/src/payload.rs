@@ -37,14 +37,17 @@ const HASH: &str = r#"hash() {
 }
 "#;
 
-/// Prints `there` if the host has the file, or else how to unpack it and the free disk space in KiB.
-/// `df` knows no size of some file systems in memory.
-const PROBE_SCRIPT: &str = r#"if [ -f "$f" ] && [ "$(hash "$f")" = "$sha" ]; then
+/// Prints `there` and ends if the host has the file `$f`. Otherwise it creates the folder `$d` for it.
+const PROBE: &str = r#"if [ -f "$f" ] && [ "$(hash "$f")" = "$sha" ]; then
     [ "$(stat -c %a "$f")" = "$mode" ] || chmod "$mode" "$f"; echo there; exit
 fi
 umask 022; d=$(dirname "$f"); mkdir -p "$d" || exit 1
 rm -f "$f".new.[0-9]*
-if command -v gzip >/dev/null 2>&1; then printf 'gzip '; else printf 'plain '; fi
+"#;
+
+/// Prints how to unpack a file, and the free disk space of the folder `$d` in KiB. `df` knows no size of some file
+/// systems in memory.
+pub(crate) const ROOM: &str = r#"if command -v gzip >/dev/null 2>&1; then printf 'gzip '; else printf 'plain '; fi
 df -Pk "$d" | awk 'NR == 2 && $2 > 0 { print $4 }'
 "#;
 
@@ -63,6 +66,8 @@ pub(crate) struct Transfer<'a> {
     payload: &'a Payload,
     /// The start of each script.
     head: String,
+    /// The script that stores the output of the function `content`.
+    take: &'static str,
     has_gzip: bool,
 }
 
@@ -85,6 +90,11 @@ impl Payload {
 
     pub fn size(&self) -> u64 {
         self.size
+    }
+
+    /// The start of each script about its copy at `to`.
+    pub(crate) fn head(&self, to: &RemoteFile) -> String {
+        format!("{HASH}f={}; sha={}; mode={:o}\n", quote(&to.path), self.sha256, to.mode)
     }
 
     /// The compressed file, if compression is possible.
@@ -140,7 +150,7 @@ impl Session {
     /// Copies a file to the host atomically, and creates its folders. Returns false if the host already had the file.
     pub async fn send(&self, payload: &Payload, to: &RemoteFile) -> Result<bool, SshError> {
         let Some(transfer) = self.prepare(payload, to).await? else { return Ok(false) };
-        transfer.upload().await.map(|()| true)
+        transfer.upload().await.map(|_| true)
     }
 
     /// `None` if the host already has the file.
@@ -149,26 +159,44 @@ impl Session {
         payload: &'a Payload,
         to: &RemoteFile,
     ) -> Result<Option<Transfer<'a>>, SshError> {
-        let head = format!("{HASH}f={}; sha={}; mode={:o}\n", quote(&to.path), payload.sha256, to.mode);
-        let answer = self.run(&format!("{head}{PROBE_SCRIPT}")).await?.text()?;
-        let words: Vec<&str> = answer.split_whitespace().collect();
-        let (unpack, free) = match words[..] {
-            ["there"] => return Ok(None),
-            [unpack @ ("gzip" | "plain")] => (unpack, None),
-            [unpack, free] => (unpack, free.parse::<u64>().ok()),
-            _ => return Err(SshError::new(self.name(), Problem::Failed, format!("it said `{}`", answer.trim()))),
-        };
-        if let Some(free) = free.filter(|free| free * 1024 < payload.size) {
-            let detail = format!("{} MB are free for {}, which has {} MB", free >> 10, to.path, payload.size >> 20);
-            return Err(SshError::new(self.name(), Problem::DiskFull, detail));
+        let head = payload.head(to);
+        let answer = self.run(&format!("{head}{PROBE}{ROOM}")).await?.text()?;
+        if answer.trim() == "there" {
+            return Ok(None);
         }
-        Ok(Some(Transfer { session: self, payload, head, has_gzip: unpack == "gzip" }))
+        Transfer::new(self, payload, to, &answer).map(Some)
     }
 }
 
-impl Transfer<'_> {
+impl<'a> Transfer<'a> {
+    /// `room` is the output of `ROOM`.
+    pub(crate) fn new(session: &'a Session, payload: &'a Payload, to: &RemoteFile, room: &str) -> Result<Self, SshError> {
+        let words: Vec<&str> = room.split_whitespace().collect();
+        let (unpack, free) = match words[..] {
+            [unpack @ ("gzip" | "plain")] => (unpack, None),
+            [unpack, free] => (unpack, free.parse::<u64>().ok()),
+            _ => return Err(SshError::new(session.name(), Problem::Failed, format!("it said `{}`", room.trim()))),
+        };
+        if let Some(free) = free.filter(|free| free * 1024 < payload.size) {
+            let detail = format!("{} MB are free for {}, which has {} MB", free >> 10, to.path, payload.size >> 20);
+            return Err(SshError::new(session.name(), Problem::DiskFull, detail));
+        }
+        Ok(Self { session, payload, head: payload.head(to), take: TAKE, has_gzip: unpack == "gzip" })
+    }
+
+    /// Stores the file with another script, whose output the transfer returns. `variables` are set for it.
+    pub(crate) fn stored_by(self, variables: &str, take: &'static str) -> Self {
+        Self { head: self.head + variables, take, ..self }
+    }
+
+    /// Takes the file from a copy on the host. `open` is a script that opens that copy as descriptor 4.
+    pub(crate) async fn copy_on_host(&self, open: &str) -> Result<String, SshError> {
+        let Self { session, head, take, .. } = self;
+        session.run(&format!("{head}{open}content() {{ cat <&4; }}\n{take}")).await?.text()
+    }
+
     /// Sends the file from this machine. On a slow link, it begins again with the compressed file.
-    pub(crate) async fn upload(&self) -> Result<(), SshError> {
+    pub(crate) async fn upload(&self) -> Result<String, SshError> {
         let plain = self.open(&self.payload.path)?;
         if !self.has_gzip || self.payload.size <= TRIAL_BYTES {
             return self.feed(plain, "cat").await;
@@ -185,8 +213,8 @@ impl Transfer<'_> {
             if !is_cut {
                 return upload.await;
             }
-            if tokio::join!(upload, self.payload.packed()).0.is_ok() {
-                return Ok(());
+            if let (Ok(output), _) = tokio::join!(upload, self.payload.packed()) {
+                return Ok(output);
             }
         }
         match self.payload.packed().await {
@@ -200,17 +228,17 @@ impl Transfer<'_> {
         Ok(fs_err::File::open(path).map_err(unreadable)?.into_parts().0)
     }
 
-    async fn feed(&self, file: File, unpack: &str) -> Result<(), SshError> {
-        let Self { session, head, .. } = self;
+    async fn feed(&self, file: File, unpack: &str) -> Result<String, SshError> {
+        let Self { session, head, take, .. } = self;
         let file = tokio::io::BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
-        session.feed(&format!("{head}content() {{ {unpack}; }}\n{TAKE}"), file).await?.text().map(drop)
+        session.feed(&format!("{head}content() {{ {unpack}; }}\n{take}"), file).await?.text()
     }
 
     /// Makes the host fetch the file from an HTTP server that has it under its hash.
-    pub(crate) async fn download(&self, server: SocketAddr) -> Result<(), SshError> {
-        let Self { session, payload, head, .. } = self;
+    pub(crate) async fn download(&self, server: SocketAddr) -> Result<String, SshError> {
+        let Self { session, payload, head, take, .. } = self;
         let variables =
             format!("server='{server}'; ip={}; port={}; size={}\n", server.ip(), server.port(), payload.size);
-        session.run(&format!("{head}{variables}{DOWNLOAD}{TAKE}")).await?.text().map(drop)
+        session.run(&format!("{head}{variables}{DOWNLOAD}{take}")).await?.text()
     }
 }

@@ -10,6 +10,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 
 use crate::connection::Connection;
+use crate::install::copy::ProgramCopy;
 use crate::output::read_bounded;
 use crate::script::{as_argument, unframe};
 use crate::shell::Shell;
@@ -40,6 +41,8 @@ struct Shared {
     connection: Connection,
     commands: Semaphore,
     idle: parking_lot::Mutex<Option<Shell>>,
+    /// The copy of this program that the host is known to have.
+    program: tokio::sync::Mutex<Option<ProgramCopy>>,
     /// Keeps the connection to the jump host open.
     jump: Option<Session>,
 }
@@ -70,8 +73,9 @@ pub(crate) struct Raw {
 impl Session {
     pub(crate) fn new(target: &Target, resolved: Resolved, connection: Connection, jump: Option<Self>) -> Self {
         let (target, commands) = (target.clone(), Semaphore::new(COMMANDS_MAX));
-        let idle = parking_lot::Mutex::default();
-        Self { shared: Arc::new(Shared { target, resolved, connection, commands, idle, jump }), rights: Rights::Own }
+        let (idle, program) = Default::default();
+        let shared = Shared { target, resolved, connection, commands, idle, program, jump };
+        Self { shared: Arc::new(shared), rights: Rights::Own }
     }
 
     pub fn target(&self) -> &Target {
@@ -153,9 +157,18 @@ impl Session {
         }
     }
 
-    /// Starts a script with the rights of the account. Its standard input ends when the returned process is dropped.
-    pub(crate) fn spawn(&self, script: &str) -> std::io::Result<Child> {
-        self.multiplexed().arg(format!("exec {}", as_argument(script))).stderr(Stdio::null()).spawn()
+    /// Starts a script. Its standard input ends when the returned process is dropped.
+    pub(crate) async fn spawn(&self, script: &str) -> std::io::Result<Child> {
+        self.start(&as_argument(script)).await
+    }
+
+    pub(crate) fn program(&self) -> &tokio::sync::Mutex<Option<ProgramCopy>> {
+        &self.shared.program
+    }
+
+    /// The process on the host that ends with the connection.
+    pub(crate) fn holding_process(&self) -> Option<u32> {
+        self.shared.connection.process
     }
 
     /// A `ProxyCommand` that connects another `ssh` through this host.

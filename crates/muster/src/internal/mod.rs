@@ -4,6 +4,7 @@ mod agent;
 mod controller_socket;
 mod node_backup;
 mod port_filter;
+mod preview_host;
 mod program_link;
 mod restore_host;
 mod supervisor;
@@ -30,6 +31,9 @@ pub(crate) enum Command {
         #[arg(hide = true, value_parser = ["keep", "undo", "undecided"])]
         shared: String,
     },
+    /// Tells what a configuration would do on an existing host without an agent; started by `plan` and `up`
+    #[command(hide = true)]
+    PreviewHost,
     /// Serves this program to another host, until standard input ends
     #[command(hide = true)]
     ServeProgram {
@@ -116,6 +120,7 @@ impl Command {
             Self::Agent(command) => command.run().into(),
             Self::Shepherd(args) => supervisor::run(&args).into(),
             Self::RestoreHost { shared } => restore_host::run(&shared).into(),
+            Self::PreviewHost => preview_host::run().into(),
             Self::ServeProgram { address, sha256 } => {
                 muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
             }

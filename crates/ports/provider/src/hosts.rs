@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_doc::Tree;
@@ -90,6 +91,10 @@ pub trait ExistingHosts: ClaimedHosts {
 
     /// Runs a shell script as root, and returns its output.
     async fn run(&self, host: &Tree, script: &str) -> Result<String, ProviderError>;
+
+    /// Lets this program answer a `muster_api::host_preview::HostRequest` on the host, as root and without an agent. Request and
+    /// reply are JSON. Changes nothing. `limit` is for the answer; the transfer of the program has its own.
+    async fn ask_program(&self, host: &Tree, request: Vec<u8>, limit: Duration) -> Result<Vec<u8>, ProviderError>;
 
     /// Whether the file lets Muster add rules to the host's firewall.
     fn opens_firewall(&self, host: &Tree) -> bool;

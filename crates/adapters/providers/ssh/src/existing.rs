@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use muster_api::host_preview;
 use muster_doc::Tree;
 use muster_provider::{
     ExistingHosts, Handover, HostClaim, HostFirewall, HostLogin, HostRule, LoginAccount, MachineBatch, PasswordKind,
@@ -205,6 +207,18 @@ impl ExistingHosts for SshProvider {
         let target = self.target(Some(host))?;
         let text = async { self.logins.root(&target).await?.run(script).await?.text() };
         text.await.map_err(|error| error.for_provider("run a command"))
+    }
+
+    async fn ask_program(&self, host: &Tree, request: Vec<u8>, limit: Duration) -> Result<Vec<u8>, ProviderError> {
+        let target = self.target(Some(host))?;
+        self.owner.programs.check()?;
+        let output = async {
+            let session = self.logins.root(&target).await?;
+            Box::pin(self.owner.programs.run(&session, host_preview::COMMAND, &request, limit)).await
+        };
+        let output = output.await.map_err(|error| error.for_provider("preview the configuration"))?;
+        // A greeting of the log-in shell may precede the reply.
+        Ok(output.lines().next_back().unwrap_or_default().into())
     }
 
     fn opens_firewall(&self, host: &Tree) -> bool {

@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::PROGRAM;
+use super::copy::{self, Found, ProgramCopy, installed_file};
 use super::server::Server;
-use crate::{Payload, RemoteFile, Session, SshError};
+use crate::payload::Transfer;
+use crate::{Payload, Session, SshError};
 
 /// The connections to so many idle sources are kept open.
 const SOURCES_MAX: usize = 16;
@@ -29,7 +30,7 @@ pub(super) struct Distribution {
 #[derive(Default)]
 struct State {
     /// Idle hosts that have the program.
-    sources: VecDeque<Session>,
+    sources: VecDeque<Source>,
     transfers: u64,
     succeeded: usize,
     failed: usize,
@@ -39,7 +40,14 @@ struct State {
 struct Turn<'a> {
     distribution: &'a Distribution,
     /// `None`: this machine.
-    source: Option<Session>,
+    source: Option<Source>,
+}
+
+#[derive(Clone)]
+struct Source {
+    session: Session,
+    /// `None`: the program that has just been installed.
+    copy: Option<ProgramCopy>,
 }
 
 impl Distribution {
@@ -47,27 +55,68 @@ impl Distribution {
         Self { payload: Arc::new(payload), state: Mutex::default(), changed: Notify::new() }
     }
 
-    /// Returns false if the host already had the program.
+    /// Installs the program. Returns false if the host already had it. A copy from `lend` spares the transfer.
     pub(super) async fn deliver(&self, session: &Session) -> Result<bool, SshError> {
-        let file = RemoteFile { path: PROGRAM.to_owned(), mode: 0o755 };
-        let Some(transfer) = session.prepare(&self.payload, &file).await? else {
-            self.offer(session);
-            return Ok(false);
+        let mut known = session.program().lock().await;
+        let copy = match known.take() {
+            Some(copy) if copy.exists(session).await? => Some(copy),
+            _ => None,
         };
-        let turn = self.turn().await;
-        let mut is_done = false;
-        if let Some(source) = &turn.source {
-            if let Some(server) = Server::start(source, self.payload.sha256()).await {
-                is_done = transfer.download(server.address).await.is_ok();
-                self.offer(source);
+        if copy.as_ref().is_some_and(ProgramCopy::is_installed) {
+            *known = copy;
+            self.offer(session, None);
+            return Ok(false);
+        }
+
+        let transfer = session.prepare(&self.payload, &installed_file()).await?;
+        let turn = match (&transfer, &copy) {
+            (Some(transfer), Some(copy)) => transfer.copy_on_host(&copy.open()).await.map(|_| None)?,
+            (Some(transfer), None) => Some(self.fetch(transfer).await?.1),
+            (None, _) => None,
+        };
+        self.offer(session, None);
+        drop(turn);
+        if let Some(copy) = copy {
+            copy.release(session).await?;
+        }
+        Ok(transfer.is_some())
+    }
+
+    /// Lets the host run the program for as long as the connection lasts. Leaves nothing there.
+    pub(super) async fn lend(&self, session: &Session) -> Result<ProgramCopy, SshError> {
+        let mut known = session.program().lock().await;
+        if let Some(copy) = known.clone()
+            && copy.exists(session).await?
+        {
+            return Ok(copy);
+        }
+        let (copy, _turn) = match copy::find(session, &self.payload).await? {
+            Found::Installed(copy) => (copy, None),
+            Found::Missing(transfer) => {
+                let (output, turn) = self.fetch(&transfer).await?;
+                (ProgramCopy::parse(session, &output)?, Some(turn))
             }
-            self.update(|state| if is_done { state.succeeded += 1 } else { state.failed += 1 });
+        };
+        self.offer(session, Some(copy.clone()));
+        Ok(known.insert(copy).clone())
+    }
+
+    /// Returns the output of the transfer, and its turn. That has to last until the host is offered as a source, or the next
+    /// host would begin an upload.
+    async fn fetch(&self, transfer: &Transfer<'_>) -> Result<(String, Turn<'_>), SshError> {
+        let turn = self.turn().await;
+        if let Some(Source { session, copy }) = &turn.source {
+            let mut output = None;
+            if let Some(server) = Server::start(session, copy.as_ref(), self.payload.sha256()).await {
+                output = transfer.download(server.address).await.ok();
+                self.offer(session, copy.clone());
+            }
+            self.update(|state| if output.is_some() { state.succeeded += 1 } else { state.failed += 1 });
+            if let Some(output) = output {
+                return Ok((output, turn));
+            }
         }
-        if !is_done {
-            transfer.upload().await?;
-        }
-        self.offer(session);
-        Ok(true)
+        Ok((transfer.upload().await?, turn))
     }
 
     async fn turn(&self) -> Turn<'_> {
@@ -90,10 +139,10 @@ impl Distribution {
         }
     }
 
-    fn offer(&self, source: &Session) {
+    fn offer(&self, session: &Session, copy: Option<ProgramCopy>) {
         self.update(|state| {
-            state.sources.retain(|known| known.is_alive() && !known.is_same(source));
-            state.sources.push_front(source.clone());
+            state.sources.retain(|known| known.session.is_alive() && !known.session.is_same(session));
+            state.sources.push_front(Source { session: session.clone(), copy });
             state.sources.truncate(SOURCES_MAX);
         });
     }

@@ -1,5 +1,6 @@
 //! Installs the agent on a host over `ssh`, with a service that starts it at boot, and removes both.
 
+pub(crate) mod copy;
 mod distribution;
 pub(crate) mod first_contact;
 mod programs;
@@ -30,6 +31,9 @@ const STATE: &str = "ensure_init; agent_runs && echo runs; cat /proc/sys/kernel/
 const OPENRC: &str = include_str!("muster-agent.openrc");
 const SUPERVISE: &str = include_str!("supervise.sh");
 
+/// The exit code of shells for a file that is not executable.
+const NOT_EXECUTABLE: i32 = 126;
+
 /// The state of an agent and its host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentState {
@@ -47,8 +51,7 @@ pub async fn install(
 ) -> Result<(), SshError> {
     let sent = programs.deliver(session).await?;
     let output = session.run(&script(sent, bootstrap.map_or("", |text| text.expose()))).await?;
-    // The exit code of shells for a file that is not executable.
-    if output.code == 126 {
+    if output.code == NOT_EXECUTABLE {
         return Err(SshError::new(session.target(), Problem::NoExecute, PROGRAM));
     }
     output.text().map(drop)

@@ -3,13 +3,18 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_provider::{ProviderError, program_for, require_static};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
+use super::copy::ProgramCopy;
 use super::distribution::Distribution;
-use super::upgrade;
+use super::{NOT_EXECUTABLE, PROGRAM, upgrade};
 use crate::{Payload, Problem, Session, SshError};
+
+const TRANSFER_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// This program, which is also the agent, and builds for other architectures next to it, such as `muster-aarch64`. Hosts that are
 /// installed with the same instance get the program from each other.
@@ -42,8 +47,29 @@ impl Programs {
         if !upgrade::prepare(session, installed).await? {
             return Ok(false);
         }
+        Box::pin(self.distribution_for(session, machine).await?.deliver(session)).await
+    }
+
+    /// Runs a hidden command of this program on a host, and returns its output. Needs root's rights. Nothing stays on
+    /// the host after the connection, and `deliver` does not send the program again.
+    pub async fn run(&self, session: &Session, command: &str, input: &[u8], limit: Duration) -> Result<String, SshError> {
+        let machine = session.run("uname -sm").await?.text()?;
+        let late = |what: &str| SshError::new(session.target(), Problem::Failed, format!("{what} takes too long"));
+        let distribution = self.distribution_for(session, &machine).await?;
+        let copy = timeout(TRANSFER_TIMEOUT, Box::pin(distribution.lend(session))).await;
+        let copy = copy.map_err(|_| late("the transfer of the program"))??;
+
+        let script = format!("{}exec {} {command}", copy.open(), ProgramCopy::OPENED);
+        let output = timeout(limit, session.feed(&script, input)).await.map_err(|_| late("its answer"))??;
+        if output.code == NOT_EXECUTABLE {
+            return Err(SshError::new(session.target(), Problem::NoExecute, PROGRAM));
+        }
+        output.text()
+    }
+
+    async fn distribution_for(&self, session: &Session, machine: &str) -> Result<Arc<Distribution>, SshError> {
         let missing = |reason| SshError::new(session.target(), Problem::Architecture, reason);
-        Box::pin(self.distribution(machine.trim()).await.map_err(missing)?.deliver(session)).await
+        self.distribution(machine.trim()).await.map_err(missing)
     }
 
     async fn distribution(&self, machine: &str) -> Result<Arc<Distribution>, String> {
