@@ -1,12 +1,12 @@
 //! Backs up the whole state to one file: a consistent copy of the database, with additional tables for the documents and
 //! for the task queue.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use fs_err::os::unix::fs::OpenOptionsExt as _;
 use muster_sql::{Cause, existing, open_error};
-use muster_store::StoreError;
+use muster_store::{StoreError, is_copied_content};
 use rusqlite::{Connection, OpenFlags, params};
 
 /// A document, or a file that belongs to a state.
@@ -16,6 +16,9 @@ pub struct KeptFile {
     pub path: String,
     pub content: Vec<u8>,
 }
+
+/// Gets one file after the other.
+pub type Keep<'a> = &'a mut dyn FnMut(KeptFile) -> Result<(), StoreError>;
 
 const TABLE: &str = "CREATE TABLE kept_file (path TEXT PRIMARY KEY, content BLOB NOT NULL) STRICT";
 
@@ -33,34 +36,49 @@ pub fn snapshot(from: &Path, to: &Path) -> Result<(), StoreError> {
 }
 
 /// Copies the state at `from` to a new file at `to`, with mode 0600. Other commands may use the state meanwhile. `files` is
-/// called after the database was copied.
-pub fn back_up(from: &Path, to: &Path, files: impl FnOnce() -> io::Result<Vec<KeptFile>>) -> Result<(), StoreError> {
+/// called after the database was copied, and passes each file to its argument.
+pub fn back_up(
+    from: &Path,
+    to: &Path,
+    files: impl FnOnce(Keep<'_>) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
     snapshot(from, to)?;
-    let files = files().map_err(|source| open_error(to, source))?;
     let mut copy = existing(to)?;
-    let write = |copy: &mut Connection| {
-        copy.pragma_update(None, "synchronous", "FULL")?;
-        let transaction = copy.transaction()?;
-        transaction.execute_batch(TABLE)?;
-        // Holders of leases in the original hold none in the copy.
-        transaction.execute("UPDATE lease SET holder = NULL", ())?;
-        for KeptFile { path, content } in &files {
-            transaction.execute("INSERT INTO kept_file (path, content) VALUES (?1, ?2)", params![path, content])?;
-        }
-        transaction.commit()
-    };
-    write(&mut copy).map_err(sql(to))
+    copy.pragma_update(None, "synchronous", "FULL").map_err(sql(to))?;
+    let transaction = copy.transaction().map_err(sql(to))?;
+    transaction.execute_batch(TABLE).map_err(sql(to))?;
+    // Holders of leases in the original hold none in the copy.
+    transaction.execute("UPDATE lease SET holder = NULL", ()).map_err(sql(to))?;
+    files(&mut |KeptFile { path, content }| {
+        let insert = "INSERT INTO kept_file (path, content) VALUES (?1, ?2)";
+        transaction.execute(insert, params![path, content]).map(drop).map_err(sql(to))
+    })?;
+    transaction.commit().map_err(sql(to))
 }
 
-/// The files in a backup; fails for a state that is not a backup.
+/// The files in a backup, apart from copied content; fails for a state that is not a backup.
 pub fn kept_files(backup: &Path) -> Result<Vec<KeptFile>, StoreError> {
-    let read = || -> rusqlite::Result<Vec<KeptFile>> {
-        let copy = Connection::open_with_flags(backup, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        let mut statement = copy.prepare("SELECT path, content FROM kept_file ORDER BY path")?;
-        let rows = statement.query_map((), |row| Ok(KeptFile { path: row.get(0)?, content: row.get(1)? }))?;
-        rows.collect()
-    };
-    read().map_err(|source| open_error(backup, Cause::of(source)))
+    let mut files = Vec::new();
+    each_kept_file(backup, &|path| !is_copied_content(path), &mut |file| {
+        files.push(file);
+        Ok(())
+    })?;
+    Ok(files)
+}
+
+/// Reads the wanted files of a backup one by one, in the order of their paths.
+pub fn each_kept_file(backup: &Path, is_wanted: &dyn Fn(&str) -> bool, keep: Keep<'_>) -> Result<(), StoreError> {
+    let copy = Connection::open_with_flags(backup, OpenFlags::SQLITE_OPEN_READ_ONLY).map_err(sql(backup))?;
+    let mut paths = copy.prepare("SELECT path FROM kept_file ORDER BY path").map_err(sql(backup))?;
+    let mut contents = copy.prepare("SELECT content FROM kept_file WHERE path = ?1").map_err(sql(backup))?;
+    for path in paths.query_map((), |row| row.get::<_, String>(0)).map_err(sql(backup))? {
+        let path = path.map_err(sql(backup))?;
+        if is_wanted(&path) {
+            let content = contents.query_row([&path], |row| row.get(0)).map_err(sql(backup))?;
+            keep(KeptFile { path, content })?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds a snapshot of the task queue to a backup.

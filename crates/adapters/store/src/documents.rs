@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_sql::{Connection, Row, Server, ToParameter, open_error, params};
-use muster_store::{DocumentStore, Documents, Durability, Revision, StoreError, StoredDocument, Write};
+use muster_store::{DocumentStore, Documents, Durability, Revision, StoreError, StoredDocument, Visit, Write};
 use parking_lot::Mutex;
 
 use crate::error::Fault;
 use crate::rows::natural;
 use crate::schema::{DOCUMENTS, DOCUMENTS_FILE};
+use crate::shrink;
 use crate::store::open_file;
 
 /// The documents in a state folder. The file is opened by the first call, and created by the first write.
@@ -91,8 +92,29 @@ impl DocumentStore for SqlDocuments {
         self.select(sql, params![prefix, end_of(prefix)], |row| Ok(row.get(0)?))
     }
 
+    fn scan(&self, visit: Visit<'_>) -> Result<(), StoreError> {
+        // It may take minutes, so it has a connection of its own.
+        let connection = match &self.0 {
+            Place::File { path, .. } if inode_of(path)?.is_none() => return Ok(()),
+            Place::File { path, .. } => open_file(path, &DOCUMENTS)?,
+            Place::Server(server) => server.connection(&DOCUMENTS)?,
+        };
+        let sql = "SELECT name, revision, content FROM document";
+        let result = connection
+            .begin_snapshot()
+            .map_err(Fault::from)
+            .and_then(|()| connection.scan(sql, |row| -> Result<(), Fault> { Ok(visit(document(&row)?)?) }));
+        connection.rollback();
+        result.map_err(|fault| fault.during("read documents"))
+    }
+
     fn commit(&self, writes: Vec<Write>, durability: Durability) -> Result<Revision, StoreError> {
         let clears = matches!(writes.last(), Some(Write::Trim { keep: 0, .. }));
+        let changes_size = writes.iter().any(|write| match write {
+            Write::Put { name, .. } => muster_store::is_copied_content(name),
+            Write::Remove { .. } | Write::Trim { keep: 0, .. } => true,
+            Write::Expect { .. } | Write::Trim { .. } => false,
+        });
         self.with("write documents", |connection| {
             let revision = connection.transaction(durability, || -> Result<i64, Fault> {
                 let next = "UPDATE counter SET revision = revision + 1 RETURNING revision";
@@ -100,6 +122,10 @@ impl DocumentStore for SqlDocuments {
                 writes.into_iter().try_for_each(|write| apply(connection, write, revision))?;
                 Ok(revision)
             })?;
+            if let Some(file) = connection.file().filter(|_| changes_size) {
+                // The commit has succeeded, and a later one tries again.
+                shrink::release_free_pages(file).ok();
+            }
             if clears {
                 // The log still contains the deleted keys. If this fails, it is removed when the last process closes the file.
                 connection.checkpoint("TRUNCATE").ok();

@@ -13,10 +13,11 @@ mod lease;
 pub mod migrations;
 mod rows;
 mod schema;
+mod shrink;
 mod store;
 mod worker;
 
-pub use backup::{KeptFile, add_queue, back_up, extract_queue, has_queue, kept_files, snapshot};
+pub use backup::{Keep, KeptFile, add_queue, back_up, each_kept_file, extract_queue, has_queue, kept_files, snapshot};
 pub use change_watch::CommitWatcher;
 pub use documents::{SqlDocuments, documents};
 pub use lease::{held_leases, release_own_leases, release_own_leases_in_file, skip_generations};

@@ -34,6 +34,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::io::{ReaderStream, StreamReader};
 
+use crate::copies::Client;
 use crate::files::unpack;
 use crate::web_socket;
 
@@ -188,7 +189,16 @@ impl Commands {
         let mut buffer = BytesMut::new();
         let request = tokio::time::timeout(REQUEST_TIMEOUT, read(&mut reader, &mut buffer)).await;
         let request = request.map_err(|_| "timed out waiting for the client's request".to_owned())??;
-        match self.prepare(request, caller) {
+        let mut prepared = self.prepare(request, caller);
+        if let Ok((_, _, Some(root))) = &prepared {
+            let mut client = Client { reader: &mut reader, buffer: &mut buffer, writer: &mut writer };
+            let received = Box::pin(client.receive_copies(root.path(), caller, &self.context)).await;
+            if let Err(failure) = received {
+                let error = Some(format!("the controller cannot receive the files: {}", failure.message()));
+                prepared = Err(ExecExit { code: failure.status().0.into(), error, stdin_bytes: None });
+            }
+        }
+        match prepared {
             // `_root` keeps the files until the command has ended.
             Ok((order, pipes, _root)) => {
                 // Bytes that were read after the request belong to the command's input.

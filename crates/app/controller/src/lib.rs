@@ -2,6 +2,7 @@
 
 mod clusters;
 pub mod commands;
+mod copies;
 mod event_cursor;
 mod events;
 pub mod files;

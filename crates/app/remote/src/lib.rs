@@ -3,6 +3,7 @@
 
 pub mod connect;
 pub mod contexts;
+pub mod copies;
 pub mod hosting;
 pub mod introduction;
 pub mod over_ssh;

@@ -10,14 +10,16 @@ use muster_app::error::Failure;
 use muster_app::paths::{self, plain};
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::own_key::SENT_WITNESS;
+use muster_cluster::file::copy_list::{self, CopyList};
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{origin, secrets};
 use muster_cluster::run::plan_file::PlanFile;
 use muster_provider::HostLogin;
 
+use crate::copies::Copies;
 use crate::introduction;
 
-/// Larger files are not uploaded.
+/// An argument may name a larger file only by chance, so that one is not uploaded.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The secrets of cluster files that a command reads, and so sends to a controller.
@@ -51,6 +53,8 @@ pub struct Upload {
     pub files: Vec<SentFile>,
     /// The existing hosts of its cluster file.
     pub hosts: Vec<HostLogin>,
+    /// The trees and large files, which the controller asks for after the request.
+    pub copies: Option<Copies>,
 }
 
 /// Collects all files that the arguments name, and the files that those refer to if they are cluster files or
@@ -79,10 +83,11 @@ pub fn collect(
     let mut sent = Vec::new();
     let mut commit = None;
     let mut hosts = Vec::new();
+    let mut cluster = None;
+    let disk = context.files()?;
     for (path, reading) in to_read {
-        let disk = context.files();
         let compiled = context.quiet().compile_from(&path, &disk, &reading);
-        files.extend(disk.read_so_far().into_keys());
+        cluster = compiled.as_ref().ok().map(|compiled| compiled.spec.name.value.clone()).or(cluster);
         for (file, hosts) in compiled.iter().flat_map(|compiled| &compiled.host_lists) {
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }
@@ -99,8 +104,13 @@ pub fn collect(
         }
         files.insert(path);
     }
+    files.extend(disk.read_so_far().into_keys());
     for path in files {
         if fs_err::metadata(&path)?.len() > FILE_BYTES_MAX {
+            let limit = FILE_BYTES_MAX >> 20;
+            context
+                .reporter
+                .warning(&format!("{} has more than {limit} MiB, so the controller does not get it", path.display()));
             continue;
         }
         let content = BASE64_STANDARD.encode(fs_err::read(&path)?);
@@ -113,5 +123,16 @@ pub fn collect(
         let text = serde_json::to_vec(&found).map_err(anyhow::Error::from)?;
         sent.push(SentFile { path: Path::new("/").join(secrets::SENT), content: BASE64_STANDARD.encode(text) });
     }
-    Ok(Upload { files: sent, hosts })
+
+    let needs_all = matches!(wanted, SentSecrets::WithoutCommands | SentSecrets::All);
+    let mut list = CopyList { cluster, needed: (!needs_all).then(|| disk.opened_so_far()), ..CopyList::default() };
+    for (path, scan) in disk.scanned_so_far() {
+        let path = plain(&std::path::absolute(path)?);
+        list.scans.insert(path.to_string_lossy().trim_start_matches('/').to_owned(), scan);
+    }
+    if list.scans.is_empty() {
+        return Ok(Upload { files: sent, hosts, copies: None });
+    }
+    sent.push(SentFile { path: Path::new("/").join(copy_list::LIST), content: BASE64_STANDARD.encode(list.encode()?) });
+    Ok(Upload { files: sent, hosts, copies: Some(Copies { list, source: disk }) })
 }

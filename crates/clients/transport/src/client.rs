@@ -11,6 +11,7 @@ use bytes::Bytes;
 use hyper::upgrade::Upgraded;
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
+use muster_api::content::PUT_CONTENT;
 use muster_api::{
     AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, EnrolOffer, ExecRequest, InfoReply, JoinRequest,
     KeysReply, KeysRequest, LogLine, MembersReply, MonitorEvent, OrderRequest, QueryEvent, RenewOffer, StatusReply,
@@ -264,6 +265,12 @@ impl AgentClient {
     /// Applies a document, or joins if the same one is being applied. Dropping the stream does not stop the work.
     pub async fn apply(&self, request: &ApplyRequest) -> Result<EventStream<ApplyEvent>, TransportError> {
         self.stream(&AgentRoute::post("the configuration", "/config"), request).await
+    }
+
+    /// Sends encoded pieces of content. The caller sets the time limit, since the link may be slow.
+    pub async fn put_content(&self, body: Vec<u8>) -> Result<(), TransportError> {
+        let call = Call::get(PUT_CONTENT.subject, PUT_CONTENT.path);
+        self.answer(Call { method: Method::POST, body: body.into(), is_slow: true, ..call }.under(&self.shared)).await
     }
 
     /// Runs health checks on the node. Dropping the stream stops them.

@@ -2,6 +2,7 @@
 //! caller reads the files and passes their contents.
 
 mod check;
+mod copy_source;
 mod function;
 mod model;
 mod read;
@@ -10,12 +11,14 @@ mod scripts;
 mod systems;
 
 pub use check::ClusterNames;
+pub use copy_source::{CopySource, is_program, path_below};
 pub use function::{Function, RoleFault};
 pub use model::{
     AccessSpec, ChangeSpec, CheckSpec, DataSpec, Feature, FileContent, HookKind, HookSpec, Recipe, RecipeFile, Role,
     SecretForm, SecretSpec, SharedFolder, Step, StepKind, Together,
 };
-pub use read::node_settings::{Neighbours, read_group};
+pub use read::node_settings::{Copying, Neighbours, read_group};
+pub use read::{CopiedFile, RecipeFiles};
 pub use schema::{Pattern, Schema, Var, VarKind};
 pub use scripts::{FIXED_PLACES, StepForm};
 pub use systems::{Support, SupportedSystems, System, Systems};

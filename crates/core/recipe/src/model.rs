@@ -7,6 +7,7 @@ use std::time::Duration;
 use muster_doc::{Span, Spanned, Tree};
 use muster_types::DataKind;
 
+use crate::copy_source::CopySource;
 use crate::schema::Var;
 use crate::systems::Systems;
 
@@ -188,7 +189,7 @@ impl SecretForm {
     }
 }
 
-/// A file that is written to each node.
+/// A file or a tree that is written to each node.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct RecipeFile {
@@ -220,6 +221,8 @@ pub enum FileContent {
     Template(Tree),
     /// It is copied unchanged.
     Bytes(Spanned<Vec<u8>>),
+    /// The same for content that the document names by its hash.
+    Copy(CopySource),
 }
 
 /// A folder that is shared by all nodes that have it.

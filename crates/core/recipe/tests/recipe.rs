@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use muster_doc::{SourceMap, Span, Tree, parse};
-use muster_recipe::{ClusterNames, HookKind, Recipe, RoleFault};
+use muster_recipe::{ClusterNames, HookKind, Recipe, RecipeFiles, RoleFault};
 
 fn read(files: &[(&str, &str)]) -> (SourceMap, Option<Recipe>, Vec<(&'static str, String)>) {
-    let files: BTreeMap<String, String> =
+    let texts: BTreeMap<String, String> =
         files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    let files = RecipeFiles { texts, ..RecipeFiles::default() };
     let mut sources = SourceMap::default();
     let (recipe, found) = Recipe::read("pair", "recipes/pair", &files, &mut sources);
     let found = found.into_iter().map(|found| {

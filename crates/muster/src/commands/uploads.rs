@@ -33,7 +33,11 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let secrets = if args.secrets { SentSecrets::All } else { SentSecrets::WithoutCommands };
-    let files = upload::collect(&[format!("--file={}", args.file)], &args.reading.options(), secrets, context)?.files;
+    let upload = upload::collect(&[format!("--file={}", args.file)], &args.reading.options(), secrets, context)?;
+    let mut files = upload.files;
+    if let Some(copies) = &upload.copies {
+        files.extend(copies.as_files()?);
+    }
     context.printer.raw(&serde_json::to_vec(&files).map_err(anyhow::Error::from)?);
     Ok(ExitStatus::DONE)
 }

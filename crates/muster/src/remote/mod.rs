@@ -134,10 +134,13 @@ pub(crate) async fn run(
         window: pipes.contains(&false).then_some(window),
         pipes,
     };
-    let stream = match client.command(path, &request).await {
+    let mut stream = match client.command(path, &request).await {
         Err(TransportError::Refused { error, .. }) if error.code == "other_state" => return Ok(None),
         result => result.map_err(|error| unreachable(error, *process))?,
     };
+    if let Some(copies) = &upload.copies {
+        Box::pin(copies.send(&mut stream, context)).await?;
+    }
     let following = Box::pin(session::follow(stream, execution, *process));
     let result = match witness {
         Some(witness) => Box::pin(witness.attend(following, context)).await,

@@ -4,6 +4,7 @@
 
 mod access;
 mod commands;
+mod copies;
 mod documents;
 mod encodings;
 mod errors;

@@ -11,6 +11,8 @@ use crate::types::{Revision, StoreError};
 
 /// The prefix of everything that belongs to one cluster, and is deleted with it.
 pub const CLUSTERS: &str = "clusters";
+/// The prefix, within a cluster, of the files that are copied to nodes by hash. They may not fit into memory.
+pub const COPIED_CONTENT: &str = "copied-content";
 /// Attempts of an update. Each conflict means that another writer has succeeded.
 const ATTEMPTS_MAX: usize = 1000;
 
@@ -52,6 +54,9 @@ pub enum Durability {
     ProcessCrash,
 }
 
+/// Gets one document after the other. An error ends the scan.
+pub type Visit<'a> = &'a mut dyn FnMut(StoredDocument) -> Result<(), StoreError>;
+
 /// The storage behind [`Documents`]. Calls block. Lists are sorted by the bytes of the names.
 pub trait DocumentStore: Send + Sync {
     fn get(&self, name: &str) -> Result<Option<StoredDocument>, StoreError>;
@@ -60,6 +65,9 @@ pub trait DocumentStore: Send + Sync {
     fn list(&self, prefix: &str) -> Result<Vec<StoredDocument>, StoreError>;
 
     fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError>;
+
+    /// Visits all documents as they were at one moment, in any order, and holds only a few in memory.
+    fn scan(&self, visit: Visit<'_>) -> Result<(), StoreError>;
 
     /// Carries out all steps in order, or none. Returns the revision of the documents that it has written.
     fn commit(&self, writes: Vec<Write>, durability: Durability) -> Result<Revision, StoreError>;
@@ -123,6 +131,14 @@ impl Documents {
         let relative =
             |mut found: StoredDocument| StoredDocument { name: found.name.split_off(self.prefix.len()), ..found };
         Ok(self.store.list(&self.prefix)?.into_iter().map(relative).collect())
+    }
+
+    /// The same one by one and in any order, for documents that may not fit into memory. It reads the whole store.
+    pub fn scan(&self, visit: Visit<'_>) -> Result<(), StoreError> {
+        self.store.scan(&mut |found| match found.name.strip_prefix(&self.prefix) {
+            Some(name) => visit(StoredDocument { name: name.to_owned(), ..found }),
+            None => Ok(()),
+        })
     }
 
     pub fn names(&self) -> Result<Vec<String>, StoreError> {
@@ -240,6 +256,11 @@ impl Write {
     pub fn clear() -> Self {
         Self::Trim { prefix: String::new(), keep: 0 }
     }
+}
+
+/// `name` is the full name of a document.
+pub fn is_copied_content(name: &str) -> bool {
+    matches!(name.splitn(4, '/').collect::<Vec<_>>()[..], [CLUSTERS, _, COPIED_CONTENT, _])
 }
 
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {

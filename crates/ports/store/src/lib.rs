@@ -5,9 +5,13 @@
 pub mod contract;
 mod documents;
 mod memory;
+mod stored_text;
 mod types;
 
-pub use documents::{CLUSTERS, DocumentStore, Documents, Durability, StoredDocument, Write};
+pub use documents::{
+    CLUSTERS, COPIED_CONTENT, DocumentStore, Documents, Durability, StoredDocument, Visit, Write, is_copied_content,
+};
+pub use stored_text::StoredText;
 pub use types::{
     ClusterRecord, Drained, Expiry, FormerRecord, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord,
     ProviderChoice, ProviderRecord, Reading, Revision, StoreError, TrialRecord,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::documents::{DocumentStore, Documents, Durability, StoredDocument, Write};
+use crate::documents::{DocumentStore, Documents, Durability, StoredDocument, Visit, Write};
 use crate::types::{Revision, StoreError};
 
 #[derive(Default, Clone)]
@@ -59,6 +59,10 @@ impl DocumentStore for Mutex<Memory> {
 
     fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         Ok(self.lock().names(prefix))
+    }
+
+    fn scan(&self, visit: Visit<'_>) -> Result<(), StoreError> {
+        self.list("")?.into_iter().try_for_each(visit)
     }
 
     fn commit(&self, writes: Vec<Write>, _: Durability) -> Result<Revision, StoreError> {

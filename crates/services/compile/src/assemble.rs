@@ -21,6 +21,7 @@ use super::kept_defaults::{self, KeptDefaults, KeptValues};
 use super::load::{Loader, with_inventories};
 use super::migrations::internal_ports::OpenGroups;
 use super::render::backups::StretchedPasswords;
+use super::render::copies::RenderedCopies;
 use super::{Compiled, FormerDefaults, Options, Rejected, Retained, Source, functions, layers, secrets};
 use crate::placement::{Placement, choose};
 use crate::render::early::EarlyRender;
@@ -145,6 +146,7 @@ pub fn compile_retaining(
         warnings: Vec::new(),
         path: source.path,
         files: BTreeMap::new(),
+        copies: BTreeMap::new(),
         is_rollback: false,
         has_worked: false,
         version: None,
@@ -157,6 +159,7 @@ pub fn compile_retaining(
         templates: templates.into(),
         groups,
         last_view: LastView::default(),
+        rendered_copies: RenderedCopies::default(),
         wanted_secrets,
         secrets: Secrets::default(),
         stretched_passwords: StretchedPasswords::default(),
@@ -241,6 +244,7 @@ pub(crate) fn finish(mut compiled: Compiled, mut diagnostics: Vec<Diagnostic>) -
     }
     compiled.warnings = diagnostics;
     compiled.files = compiled.folders.files().read_so_far();
+    compiled.copies = compiled.folders.files().scanned_so_far();
     Ok(compiled)
 }
 

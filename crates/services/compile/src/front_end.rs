@@ -24,6 +24,7 @@ use super::layers::{Folders, unknown_profile};
 use super::load::sources_hash;
 use super::placement::{Placement, of_variant};
 use super::render::NodeConfig;
+use super::render::copies::RenderedCopies;
 use super::{Compiled, Options, Rejected, RenderFault, functions};
 
 /// Renders the nodes of a cluster that is described by a file of another program.
@@ -113,6 +114,7 @@ impl<'a> ClusterBuilder<'a> {
             warnings: Vec::new(),
             path: self.path,
             files: BTreeMap::new(),
+            copies: BTreeMap::new(),
             is_rollback: false,
             has_worked: false,
             version: None,
@@ -123,6 +125,7 @@ impl<'a> ClusterBuilder<'a> {
             templates: Templates::new(functions::configure).into(),
             groups: self.groups,
             last_view: LastView::default(),
+            rendered_copies: RenderedCopies::default(),
             wanted_secrets: BTreeMap::new(),
             secrets: Secrets::default(),
             stretched_passwords: super::render::backups::StretchedPasswords::default(),

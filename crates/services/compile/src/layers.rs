@@ -35,6 +35,10 @@ impl Folders {
         &*self.files
     }
 
+    pub(crate) fn shared_files(&self) -> Arc<dyn Files> {
+        Arc::clone(&self.files)
+    }
+
     pub(crate) fn main(&self) -> &Path {
         &self.main
     }

@@ -115,6 +115,8 @@ pub struct Compiled {
     pub path: String,
     /// Other files that were read for it, with the content that they had then.
     pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The files and trees that its documents name by hash, as they were then.
+    pub copies: BTreeMap<PathBuf, files::Scan>,
     /// Whether `rollback` applies it.
     pub is_rollback: bool,
     /// Whether it is the target of a rollback, and its own run has succeeded.
@@ -139,6 +141,7 @@ pub struct Compiled {
     templates: Arc<Templates>,
     groups: BTreeMap<GroupName, group::Group>,
     last_view: context::LastView,
+    rendered_copies: render::copies::RenderedCopies,
     /// Secrets that recipes of the file declare, as `recipe/name`.
     wanted_secrets: BTreeMap<String, SecretShape>,
     secrets: Secrets,
@@ -166,6 +169,11 @@ pub fn document_defaults(span: Span) -> Tree {
 }
 
 impl Compiled {
+    /// Has the content of `copies`.
+    pub fn content_source(&self) -> Arc<dyn files::Files> {
+        self.folders.shared_files()
+    }
+
     /// The folders at which the paths in included files start, with symbolic links resolved.
     pub fn folders_of_includes(&self) -> BTreeSet<&Path> {
         self.folders.included().collect()

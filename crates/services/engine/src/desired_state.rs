@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use muster_api::certificates::CertificateDefinition;
 use muster_doc::{Diagnostic, Tree};
@@ -10,6 +11,7 @@ use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
 use crate::compile::OtherAddresses;
+use crate::compile::files::Files;
 use crate::compile::{BackupTarget, Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
 use crate::members::vpn::{self, VpnSection};
 
@@ -23,6 +25,11 @@ pub trait DesiredState: Send + Sync {
     /// Options that were given with the file.
     fn reading(&self) -> Reading {
         Reading::default()
+    }
+
+    /// Has the content that its documents name, also before that is stored.
+    fn files(&self) -> Option<Arc<dyn Files>> {
+        None
     }
 
     /// Whether it is an earlier version to which the cluster returns.
@@ -100,6 +107,10 @@ impl DesiredState for Compiled {
 
     fn reading(&self) -> Reading {
         self.reading.clone()
+    }
+
+    fn files(&self) -> Option<Arc<dyn Files>> {
+        Some(self.content_source())
     }
 
     fn is_rollback(&self) -> bool {

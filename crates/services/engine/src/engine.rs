@@ -3,24 +3,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_plan::{Policy, ResourceChange, Verb};
+use muster_plan::{Action, Policy, ResourceChange, Verb};
 use muster_types::{ClusterName, Generation, GroupName, NodeName, Timestamp};
 use tokio::sync::Mutex;
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
+use crate::content::Contents;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{FactInputs, Reports, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnose};
 use crate::inspect::made_from;
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preflight;
-use crate::inspect::previews::Previews;
+use crate::inspect::previews::{self, Previewer};
 use crate::inspect::survey::Surveyor;
+use crate::inspect::systems;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
 use crate::node::executed_commands::WithExecutedCommands;
+use crate::planning::edits::memo::EditMemo;
+use crate::planning::edits::{EditInputs, Edits};
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
@@ -50,6 +54,15 @@ impl Engine {
         self.hold(cluster).await.map(drop)
     }
 
+    /// The same as `lease`. Returns a check that the lease is still held, for work on another thread.
+    pub async fn lease_check(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<impl Fn() -> Result<(), EngineError> + Send + use<>, EngineError> {
+        let hold = self.hold(cluster).await?;
+        Ok(move || hold.check().map(drop))
+    }
+
     /// Releases the lease.
     pub async fn release(&self) -> Result<(), EngineError> {
         match self.hold.lock().await.take() {
@@ -74,7 +87,8 @@ impl Engine {
         desired_state: &dyn DesiredState,
         requested: &Overrides,
     ) -> Result<Prepared, EngineError> {
-        let options = PlanOptions { asks_health: true, ..PlanOptions::new(self.config.policy.clone(), requested) };
+        let options = PlanOptions::new(self.config.policy.clone(), requested);
+        let options = PlanOptions { asks_health: true, is_complete: true, ..options };
         let nodes = Box::pin(self.prepare_by(desired_state, options)).await?;
         Box::pin(self.plan_resources(desired_state, nodes)).await
     }
@@ -183,7 +197,7 @@ impl Engine {
         desired_state: &dyn DesiredState,
         options: PlanOptions<'_>,
     ) -> Result<Prepared, EngineError> {
-        let PlanOptions { policy, requested, undone, asks_health } = options;
+        let PlanOptions { policy, requested, undone, asks_health, is_complete } = options;
         let generation = self.generation().await;
         let mut observation = self.observe_for(desired_state, &policy).await?;
         let moves = Moves::apply(desired_state, &mut observation);
@@ -217,13 +231,16 @@ impl Engine {
         let is_partial = policy.only.is_some();
         let seen = WithExecutedCommands { desired_state, records: &observation.records };
         let reasons = vpn.reasons(&observation, &replies);
+        let memo = EditMemo::default();
+        let is_unattended = policy.spare;
         let basis = FactInputs {
             desired_state: &seen,
             desired: &desired,
             reports,
             failing: &failing,
             reasons: &reasons,
-            is_unattended: policy.spare,
+            is_unattended,
+            memo: &memo,
         };
         let mut inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
         for node in inputs.desired.iter_mut().filter(|node| node.keep) {
@@ -232,22 +249,17 @@ impl Engine {
                 && !observation.machine(&node.name).is_some_and(made_from::is_unwritten);
         }
         let mut planned = planning::decide(&basis, inputs)?;
-        let previews = if asks_health {
-            Box::pin(Previews::ask(&self.config, &basis, &agents, &planned)).await
-        } else {
-            Previews::default()
-        };
-        previews.correct(&mut planned);
         self.add_images(desired_state, &desired, &mut planned).await;
-        let Planned { plan, inputs, known } = planned;
-        let prepared = Prepared {
+        let Planned { plan, mut inputs, known } = planned;
+        self.config.redactor.learn(&known.members);
+        let mut prepared = Prepared {
             unknown_run: self.unknown_run(&observation.name, &replies)?,
             systems: BTreeMap::new(),
             together: Vec::new(),
             survey_findings: decisions.findings,
-            warnings: previews.warnings().into_iter().chain(self.unreachable_hosts(&desired, &observation)).collect(),
+            warnings: self.unreachable_hosts(&desired, &observation),
             lasting_warnings: Vec::new(),
-            previews,
+            edits: Edits::default(),
             plan,
             orders: Vec::new(),
             rollout: Box::default(),
@@ -259,11 +271,49 @@ impl Engine {
             requested: requested.clone(),
             overrides,
             is_partial,
-            facts: inputs.facts,
+            facts: BTreeMap::new(),
             replies,
             generation,
         };
-        Ok(self.with_joint_changes(desired_state, prepared))
+        if is_complete {
+            prepared.systems = Box::pin(systems::observe(&self.config, &prepared)).await;
+        }
+
+        let has_edit = |action: &&Action| match action.verb {
+            Verb::Configure => is_complete || !action.follows,
+            Verb::Create | Verb::Start | Verb::Replace => is_complete,
+            // It gets the revocations, and catches up later.
+            Verb::Keep => is_complete && inputs.policy.excludes(&action.node),
+            Verb::Remove => false,
+        };
+        let edited: Vec<&Action> = prepared.plan.actions().iter().filter(has_edit).collect();
+        let Prepared { observation, known, systems, .. } = &prepared;
+        let records = &observation.records;
+        prepared.edits =
+            Edits::new(EditInputs { desired_state, records, members: &known.members, systems, memo: &memo }, &edited);
+
+        if asks_health {
+            let contents = Contents::of(&self.config, desired_state);
+            let previewer = Previewer {
+                config: &self.config,
+                desired_state,
+                contents: &contents,
+                prepared: &prepared,
+                agents: &agents,
+                is_unattended,
+                asks_hosts: is_complete,
+            };
+            let answers = Box::pin(previewer.ask_all()).await;
+            for (node, answer) in answers {
+                prepared.edits.set_answer(&node, answer);
+            }
+            prepared.warnings.splice(0..0, previews::warnings(&self.config, &prepared.edits));
+            if previews::correct(&prepared.edits, &mut inputs.facts) {
+                prepared.plan = muster_plan::plan(&inputs);
+            }
+        }
+        prepared.facts = inputs.facts;
+        Ok(prepared.with_joint_changes())
     }
 
     fn unreachable_hosts(&self, desired: &[DesiredNode], observation: &Observation) -> Vec<String> {

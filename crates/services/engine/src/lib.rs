@@ -3,6 +3,7 @@
 mod agents;
 pub mod certificates;
 mod config;
+mod content;
 mod desired_state;
 mod engine;
 mod error;
@@ -18,6 +19,7 @@ mod recovery;
 mod report;
 mod resources;
 mod run;
+pub mod stored;
 mod upgrade;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
@@ -27,6 +29,8 @@ pub use compile::sources_hash;
 pub use config::Drain;
 pub use config::EngineConfig;
 pub use config::limits::Limits;
+pub use content::store::{ContentStore, Lacking};
+pub use content::{ContentError, Contents, CopyDifference};
 pub use desired_state::DesiredState;
 pub use engine::Engine;
 pub use error::EngineError;

@@ -5,11 +5,13 @@ mod compile {
     mod bad;
     mod common;
     mod converted;
+    mod copies;
     mod good;
     mod guide;
     mod inventory;
     mod kept_defaults;
     mod layers;
+    mod limits;
     mod node_settings;
     mod objections;
     mod ports;

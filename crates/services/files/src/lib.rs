@@ -2,8 +2,14 @@
 
 mod ansible;
 mod disk;
+mod hash_cache;
+mod hashing;
+mod known;
 pub mod local_commands;
 mod reach;
+mod scanner;
+mod walk;
 
 pub use disk::Disk;
+pub use known::KnownCopies;
 pub use reach::Reach;

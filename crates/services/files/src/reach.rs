@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use muster_cloudinit::plain_path;
+
 /// Which files of this machine a cluster file may refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reach {
@@ -27,6 +29,13 @@ impl Reach {
         } else {
             Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no file {}", path.display())))
         }
+    }
+
+    /// The path as its author's machine has it, without the first `/`. It need not exist.
+    pub(crate) fn name_of(&self, path: &Path) -> Option<String> {
+        let path = PathBuf::from(plain_path(&std::path::absolute(path).ok()?.to_string_lossy()));
+        let rest = path.strip_prefix(&self.root).or_else(|_| path.strip_prefix("/")).ok()?;
+        Some(rest.to_string_lossy().into_owned())
     }
 
     /// The folder of this machine that a file below `root` refers to.

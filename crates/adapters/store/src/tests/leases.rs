@@ -114,7 +114,7 @@ async fn a_backup_is_consistent_and_has_the_files_but_no_lease() {
     store.put_cluster(&cluster(), held.generation).await.unwrap();
     let file = crate::KeptFile { path: "clusters/demo/pki/ca.crt".to_owned(), content: vec![0, 1, 255] };
     let copy = place.path().with_file_name("copy");
-    crate::back_up(&place.path(), &copy, || Ok(vec![file.clone()])).unwrap();
+    crate::back_up(&place.path(), &copy, |keep| keep(file.clone())).unwrap();
     store.put_node(&node(1), held.generation).await.unwrap();
     assert_eq!(crate::kept_files(&copy).unwrap(), [file]);
     let copied = SqlStore::open(&copy).unwrap();

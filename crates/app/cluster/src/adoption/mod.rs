@@ -12,13 +12,15 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use muster_api::KeysRequest;
 use muster_app::error::Failure;
+use muster_cloudinit::Document;
 use muster_engine::compile::{Compiled, kept_in_document};
 use muster_engine::{Adopted, CLUSTER_TAG, Engine, owner_tag};
 use muster_failover::Catalog;
 use muster_pki::Secrets;
 use muster_provider::{ExistingHosts, Handover};
 use muster_store::{Drained, NodeRecord};
-use muster_types::{NodeName, Redacted};
+use muster_types::NodeName;
+use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::file::{saved_files, secrets};
@@ -30,7 +32,7 @@ use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
 use crate::state::versions;
-use crate::state::{backlog, lost_keys, rollback};
+use crate::state::{backlog, copied_content, lost_keys, rollback};
 use hosts::AllHosts;
 use survey::Survey;
 use takeover::Takeover;
@@ -137,6 +139,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let lost_secrets = recover(&permit, &engine, compiled, &applied, context).await?;
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
+        Box::pin(copied_content::store(compiled, &engine, &CancellationToken::new(), context)).await?;
         versions::record_adopted(compiled, &opened, context)?;
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
@@ -152,10 +155,10 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
 /// Reads the file again if the nodes have other values than its defaults.
 async fn keep_defaults_of_nodes(
     compiled: &mut Compiled,
-    applied: &BTreeMap<NodeName, Redacted<String>>,
+    applied: &BTreeMap<NodeName, Document>,
     context: &Context,
 ) -> Result<(), Failure> {
-    let documents: Vec<&str> = applied.values().map(|document| document.expose().as_str()).collect();
+    let documents: Vec<&Document> = applied.values().collect();
     let mut kept = compiled.kept_defaults.clone();
     kept.extend(compiled.former_defaults.of_documents(&documents));
     kept.extend(documents.iter().flat_map(|document| kept_in_document(document)));
@@ -321,7 +324,7 @@ async fn recover(
     permit: &Permit,
     engine: &Engine,
     compiled: &mut Compiled,
-    applied: &BTreeMap<NodeName, Redacted<String>>,
+    applied: &BTreeMap<NodeName, Document>,
     context: &Context,
 ) -> Result<BTreeSet<String>, Failure> {
     let pki = context.pki(&compiled.spec.name.value);

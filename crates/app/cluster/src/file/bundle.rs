@@ -8,14 +8,17 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use muster_app::error::Failure;
 use muster_app::paths::plain;
+use muster_engine::compile::files::{ContentSource, Root, Scan};
 use muster_engine::compile::{Compiled, KeptDefaults, Retained};
 use muster_files::Reach;
 use muster_store::{ClusterRecord, ProviderChoice, Reading};
+use muster_types::ClusterName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
 
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
+use crate::file::copy_list::CopyList;
+use crate::file::listing::Listing;
 
 /// Name of a cluster file that came from standard input.
 const UNNAMED: &str = "standard-input.yaml";
@@ -30,6 +33,9 @@ const OPTIONS: &str = "(options)";
 pub(crate) struct Bundle {
     pub(crate) main: String,
     pub(crate) files: BTreeMap<String, Content>,
+    /// The trees and large files. Their content is in the cluster's `ContentStore`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) copies: BTreeMap<String, Scan>,
     /// The options of the command. The hosts of nodes always come from the cluster's record.
     pub(crate) reading: Reading,
     /// Only a rollback has any.
@@ -60,11 +66,16 @@ impl Bundle {
         };
 
         let mut files = BTreeMap::new();
-        for (file, content) in linked_files(compiled).iter().chain(&compiled.files) {
+        for (file, content) in linked_files(compiled, &compiled.files).iter().chain(&compiled.files) {
             files.insert(place(file)?, Content(content.clone()));
         }
         for (file, hosts) in &compiled.host_lists {
             files.insert(place(file)?, Content(hosts.clone().into()));
+        }
+        let mut copies = BTreeMap::new();
+        for (path, scan) in linked_files(compiled, &compiled.copies).iter().chain(&compiled.copies) {
+            // Objections never refuse a stored version.
+            copies.insert(place(path)?, Scan { oddities: BTreeMap::new(), ..scan.clone() });
         }
         let main = place(Path::new(if compiled.path == "-" { UNNAMED } else { &compiled.path }))?;
         let (_, text) = compiled.sources.iter().next().unwrap_or_default();
@@ -76,13 +87,41 @@ impl Bundle {
         }
         let kept_defaults = Some(compiled.kept_defaults.clone());
         let has_private_files = compiled.has_private_files;
-        Ok(Self { main, files, reading, retained: Retained::default(), kept_defaults, has_private_files })
+        Ok(Self { main, files, copies, reading, retained: Retained::default(), kept_defaults, has_private_files })
     }
 
-    pub(crate) fn named_files(&self) -> NamedFiles {
+    /// `source` has the manifests of its trees.
+    pub(crate) fn listing(&self, source: &dyn ContentSource) -> io::Result<Listing> {
+        let mut listing = Listing::of(self.named_files());
+        for (path, scan) in &self.copies {
+            listing.add(&self.name_of(path), scan.root, source)?;
+        }
+        Ok(listing)
+    }
+
+    pub(crate) fn digest(&self, source: &dyn ContentSource) -> io::Result<String> {
+        Ok(self.listing(source)?.digest())
+    }
+
+    /// Identifies what `unpack` writes.
+    pub(super) fn unpacked_as(&self) -> String {
+        let mut listing = Listing::of(self.named_files());
+        listing.contents.extend(self.copies.iter().map(|(path, scan)| (format!("\0{path}"), scan.root.content)));
+        format!("{} {}", listing.digest(), self.main)
+    }
+
+    pub(crate) fn roots(&self) -> BTreeSet<Root> {
+        self.copies.values().map(|scan| scan.root).collect()
+    }
+
+    fn name_of(&self, path: &str) -> String {
         let folder = Path::new(&self.main).parent().unwrap_or(Path::new(""));
-        let name = |path: &String| if *path == self.main { MAIN.to_owned() } else { relative(Path::new(path), folder) };
-        let mut named: NamedFiles = self.files.iter().map(|(path, content)| (name(path), content.0.clone())).collect();
+        if path == self.main { MAIN.to_owned() } else { relative(Path::new(path), folder) }
+    }
+
+    fn named_files(&self) -> NamedFiles {
+        let mut named: NamedFiles =
+            self.files.iter().map(|(path, content)| (self.name_of(path), content.0.clone())).collect();
 
         let Reading { profiles, image, provider, .. } = &self.reading;
         let mut options: Vec<String> = profiles.iter().map(|profile| format!("--profile {profile}\n")).collect();
@@ -105,28 +144,22 @@ impl Bundle {
         named
     }
 
-    /// A hash of the content, which does not depend on the place of the checkout.
-    pub(crate) fn digest(&self) -> String {
-        let mut hash = Sha256::new();
-        for (name, content) in self.named_files() {
-            hash.update(Sha256::digest(name));
-            hash.update(Sha256::digest(content));
-        }
-        hex::encode(hash.finalize())
-    }
-
+    /// Without its copies.
     pub(crate) fn bytes(&self) -> usize {
         self.files.values().map(|content| content.0.len()).sum()
     }
 
-    /// Writes the files below a folder, since the compiler reads from the disk.
-    pub(crate) fn unpack(&self, root: &Path) -> Result<(), Failure> {
+    /// Writes the files below a folder, since the compiler reads from the disk. Its copies stay in the state of `cluster`.
+    pub(crate) fn unpack(&self, root: &Path, cluster: Option<&ClusterName>) -> Result<(), Failure> {
         for (path, content) in &self.files {
             let path = root.join(below(Path::new(path)));
             muster_stdx::create_private_dir(path.parent().unwrap_or(root))?;
             muster_stdx::write_atomic(&path, &content.0, 0o600)?;
         }
-        Ok(())
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        CopyList { scans: self.copies.clone(), cluster: cluster.cloned(), needed: None }.write(root)
     }
 
     /// The cluster file that `unpack` has written, and what it may refer to.
@@ -190,7 +223,7 @@ fn relative(path: &Path, folder: &Path) -> String {
 
 /// The paths in an included file start at its real folder. A bundle has no symbolic links, so it needs those files
 /// beside the link too.
-fn linked_files(compiled: &Compiled) -> BTreeMap<PathBuf, Vec<u8>> {
+fn linked_files<T: Clone>(compiled: &Compiled, files: &BTreeMap<PathBuf, T>) -> BTreeMap<PathBuf, T> {
     let includes = compiled.folders_of_includes();
     let mut links = BTreeSet::new();
     for file in compiled.files.keys().filter(|_| !includes.is_empty()) {
@@ -202,7 +235,7 @@ fn linked_files(compiled: &Compiled) -> BTreeMap<PathBuf, Vec<u8>> {
 
     let mut linked = BTreeMap::new();
     for (named, real) in links {
-        for (file, content) in &compiled.files {
+        for (file, content) in files {
             linked.extend(file.strip_prefix(&real).ok().map(|rest| (named.join(rest), content.clone())));
         }
     }

@@ -32,7 +32,9 @@ pub(super) fn compile_if_current(record: &ClusterRecord, context: &Context) -> R
     // A version without an author has only its path, which is enough if no other machine shares the state.
     let is_origin = current.checkouts.contains(&origin::checkout(&file, context))
         || (current.author.is_none() && context.shared()?.is_none());
-    let digest_of = |compiled: &Compiled| Bundle::collect(compiled, context).map(|bundle| bundle.digest());
+    let digest_of = |compiled: &Compiled| -> Result<String, Failure> {
+        Ok(Bundle::collect(compiled, context)?.digest(&*compiled.content_source())?)
+    };
     if is_origin && !index.keeps_former() {
         let mut compiled = context.compile_again(record, &file)?;
         let digest = digest_of(&compiled)?;

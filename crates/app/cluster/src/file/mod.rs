@@ -3,6 +3,8 @@
 pub(crate) mod bundle;
 mod checkout;
 pub mod choice;
+pub mod copy_list;
+pub(crate) mod listing;
 mod missing_providers;
 pub mod objections;
 pub mod origin;

@@ -14,10 +14,14 @@ use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use muster_types::ClusterName;
 
 use crate::context::Context;
+use crate::file::copy_list::CopyList;
 use crate::state::versions::kept_defaults;
 
 /// Maximum size of a cluster file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The folder in the cache with the hashes of copied files.
+const HASH_CACHE: &str = "file-hashes";
 
 /// The value of `--provider` that ends an earlier choice.
 const AS_IN_FILE: &str = "file";
@@ -85,13 +89,13 @@ impl Context {
     pub fn compile_to_read(&self, file: Option<&Path>, reading: &ReadOptions) -> Result<Compiled, Failure> {
         let source = source(file, self.reach.as_ref())?;
         let compiled = self.allowing_missing_providers(|factories| {
-            self.compile_with(source.clone(), &self.files(), reading, factories)
+            self.compile_with(source.clone(), &self.files()?, reading, factories)
         });
         compiled.inspect(|compiled| self.show_warnings(compiled))
     }
 
     pub fn compile_source(&self, source: compile::Source, reading: &ReadOptions) -> Result<Compiled, Failure> {
-        self.compile_with(source, &self.files(), reading, &self.factories()?)
+        self.compile_with(source, &self.files()?, reading, &self.factories()?)
             .inspect(|compiled| self.show_warnings(compiled))
     }
 
@@ -106,8 +110,15 @@ impl Context {
     }
 
     /// The files that a cluster file of this command may refer to.
-    pub fn files(&self) -> Arc<dyn Files> {
-        Disk::within(self.reach.clone())
+    pub fn files(&self) -> Result<Arc<dyn Files>, Failure> {
+        let Some(reach) = self.reach.clone() else { return Ok(Disk::with_cache(self.paths.cache.join(HASH_CACHE))) };
+        Ok(match CopyList::read(&reach.root)? {
+            Some(list) => {
+                let known = list.into_known(&reach.root, self);
+                Disk::with_known(reach, known)
+            }
+            None => Disk::within(Some(reach)),
+        })
     }
 
     fn compile_with(

@@ -29,14 +29,14 @@ pub fn kept_at(cluster: &ClusterName, context: &Context) -> Option<Revision> {
 }
 
 /// Brings the cache up to date. It stays unchanged while the returned lock is held.
-fn cache(bundle: &Bundle, folder: &Path) -> Result<FileLock, Failure> {
+fn cache(bundle: &Bundle, cluster: &ClusterName, folder: &Path) -> Result<FileLock, Failure> {
     muster_stdx::create_private_dir(folder)?;
     let lock = FileLock::acquire(fs_err::File::open(folder)?, LockMode::Exclusive)?;
-    let hash = format!("{} {}", bundle.digest(), bundle.main);
+    let hash = bundle.unpacked_as();
     if !fs_err::read(folder.join(HASH)).is_ok_and(|found| found == hash.as_bytes()) {
         write_atomic(&folder.join(HASH), b"", 0o600)?;
         remove(&folder.join(FILES))?;
-        bundle.unpack(&folder.join(FILES))?;
+        bundle.unpack(&folder.join(FILES), Some(cluster))?;
         write_atomic(&folder.join(HASH), hash.as_bytes(), 0o600)?;
     }
     Ok(lock)
@@ -52,7 +52,7 @@ pub fn compile(record: &ClusterRecord, context: &Context) -> Result<Compiled, Fa
     };
 
     let folder = context.paths.cluster(&record.name).join(FOLDER);
-    let _lock = cache(&saved.bundle, &folder)?;
+    let _lock = cache(&saved.bundle, &record.name, &folder)?;
     let mut compiled = saved.bundle.compile(&folder.join(FILES), record, context)?;
     compiled.version = Some(saved.number);
     public_ports::withhold(&mut compiled, record, context)?;

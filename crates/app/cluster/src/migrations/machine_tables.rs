@@ -54,6 +54,7 @@ mod tests {
         let bundle = Bundle {
             main: files[0].0.to_owned(),
             files: files.map(|(path, content)| (path.to_owned(), Content(content.to_vec()))).into(),
+            copies: [].into(),
             reading: Reading::default(),
             retained: Retained::default(),
             kept_defaults: None,

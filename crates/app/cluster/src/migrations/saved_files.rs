@@ -17,7 +17,14 @@ pub(super) fn add_version(cluster: &mut StoredCluster, context: &Context) -> Res
     let Some((main, files)) = current::files(&documents)? else { return Ok(()) };
 
     let reading = record.reading.clone();
-    let bundle =
-        Bundle { main, files, reading, retained: Retained::default(), kept_defaults: None, has_private_files: false };
+    let bundle = Bundle {
+        main,
+        files,
+        copies: [].into(),
+        reading,
+        retained: Retained::default(),
+        kept_defaults: None,
+        has_private_files: false,
+    };
     History::read(record, context)?.add_without_author(&bundle)
 }

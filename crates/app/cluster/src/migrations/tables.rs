@@ -8,7 +8,9 @@ use muster_app::paths::Paths;
 use muster_app::report::Reporter;
 use muster_sql::{CONTROL, Connection, LeaseEntry, Schema};
 use muster_stdx::{FileLock, LockMode};
-use muster_store::{CLUSTERS, DocumentStore, Documents, Durability, Revision, StoreError, StoredDocument, Write};
+use muster_store::{
+    CLUSTERS, DocumentStore, Documents, Durability, Revision, StoreError, StoredDocument, Visit, Write,
+};
 use muster_store_sql::migrations::{self as stored, WHOLE_STATE};
 use muster_store_sql::{DOCUMENTS, DOCUMENTS_FILE, RECORDS, SqlDocuments, held_leases};
 use parking_lot::Mutex;
@@ -211,6 +213,10 @@ impl DocumentStore for Converting {
 
     fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.with(|store| store.names(prefix))
+    }
+
+    fn scan(&self, visit: Visit<'_>) -> Result<(), StoreError> {
+        self.with(|store| store.scan(visit))
     }
 
     fn commit(&self, writes: Vec<Write>, durability: Durability) -> Result<Revision, StoreError> {

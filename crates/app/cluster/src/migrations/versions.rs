@@ -49,7 +49,7 @@ pub(super) fn with_source<T>(
     read: impl FnOnce(&Source, &Arc<dyn Files>, &Path) -> T,
 ) -> Result<T, Failure> {
     let temporary = tempfile::tempdir()?;
-    bundle.unpack(temporary.path())?;
+    bundle.unpack(temporary.path(), None)?;
     let (file, reach) = bundle.main_file(temporary.path())?;
     let text = bundle.files.get(&bundle.main).map(|content| content.0.clone()).unwrap_or_default();
     let source = Source { path: file.display().to_string(), text, folder: folder(&file) };

@@ -13,6 +13,7 @@ use crate::run::goals::Finished;
 use crate::run::guards::Consent;
 use crate::run::planning::{Goal, Orders, Proposal, plan};
 use crate::run::runner::{Progress, Runner};
+use crate::state::copied_content;
 
 /// `ready` has the engine that has made the plan, which keeps the lease afterwards, unless a user's run has waited for
 /// services. A cancelled token stops the run at a point from which the next one continues.
@@ -28,6 +29,7 @@ pub fn execute<'a: 'e, 'e>(
         // The lease may have been lost while a question was open.
         ready.engine.lease(&opened.name).await?;
 
+        let stores_content = matches!(orders, Orders::Apply(_) | Orders::Repair(_));
         let mut runner = Runner::new(ready, progress, token, context);
         let mut finished = match orders {
             Orders::Apply(plan) => Box::pin(plan.execute(&mut runner)).await,
@@ -36,6 +38,12 @@ pub fn execute<'a: 'e, 'e>(
             Orders::Fence(plan) => Box::pin(plan.execute(&mut runner)).await,
             Orders::Remove(plan) => Box::pin(plan.execute(&mut runner)).await,
         }?;
+        if stores_content
+            && let Err(failure) =
+                Box::pin(copied_content::remove_unused(opened, runner.engine, &runner.token, context)).await
+        {
+            context.reporter.warning(&format!("unused files stay in the state: {}", failure.message()));
+        }
         runner.finish()?;
 
         // The engine has measured only the work on nodes, without the waits for services and voters.

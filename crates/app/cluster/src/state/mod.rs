@@ -5,6 +5,7 @@ pub mod backlog;
 pub mod backup;
 pub mod backup_log;
 pub mod controllers;
+pub(crate) mod copied_content;
 pub(crate) mod files;
 pub(crate) mod holder;
 pub mod home;

@@ -29,7 +29,7 @@ pub fn read(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_bytes(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
-    let read = context.files().read(path);
+    let read = context.files()?.read(path);
     read.map_err(|reason| Failure::new(format!("cannot read {}: {reason}", path.display()), "", ExitStatus::BAD_FILE))
 }
 

@@ -10,9 +10,10 @@ use minijinja::{Environment, Error, ErrorKind, Template};
 use super::code::tokens;
 use super::fault::error_with_hint;
 
-const LEVELS_MAX: usize = 10_000;
-/// So many levels fit on the stack of any thread.
-const SHALLOW_LEVELS_MAX: usize = 500;
+/// The longest chain of operators, or of `elif`.
+pub const LEVELS_MAX: usize = 10_000;
+/// So many levels fit on the stack of any thread. It is also the longest chain of filters, attributes and calls.
+pub const SHALLOW_LEVELS_MAX: usize = 500;
 /// For deeper templates. Only the part that is used takes memory.
 const STACK_BYTES: usize = 128 << 20;
 

@@ -18,6 +18,7 @@ mod tags;
 mod value;
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::io;
 use std::sync::OnceLock;
 
@@ -25,7 +26,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, escape_formatter};
 
 pub use code::{code, first_word, is_name, raw_end, tokens};
-pub use depth::{included, parse};
+pub use depth::{LEVELS_MAX, SHALLOW_LEVELS_MAX, included, parse};
 pub use fault::error_with_hint;
 pub use foreign::Names;
 pub use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, Rest, Value, ValueKind};
@@ -45,7 +46,7 @@ use tags::{Kind, Source};
 const FUEL: u64 = 2_000_000;
 
 /// Largest output of one template, in bytes.
-const OUTPUT_BYTES_MAX: usize = 8 << 20;
+pub const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
 /// Limit for all that is read or rendered for one node, in bytes. It is counted meanwhile, so that memory does not run out.
 pub const RENDERED_BYTES_MAX: usize = 64 << 20;
@@ -296,15 +297,17 @@ impl Templates {
             }
             Part::Map(entries, span) => {
                 let mut rendered: Vec<(Key, Tree)> = Vec::with_capacity(entries.len());
+                let mut places: HashMap<String, Span> = HashMap::new();
                 for (name, part) in entries {
                     let key = self.render_name(name, context, sources, out);
                     let value = self.render_part(part, context, sources, out);
-                    if let Some((first, _)) = rendered.iter().find(|(known, _)| known.text == key.text) {
+                    if let Some(first) = places.get(&key.text) {
                         let message = format!("duplicate key `{}` after rendering", key.text);
                         let hint = "change the templates so that the two keys differ";
                         let found = Diagnostic::error(codes::YAML_DUPLICATE_KEY, message, hint);
-                        out.diagnostics.push(found.at(key.span, "again here").related(first.span, "first here"));
+                        out.diagnostics.push(found.at(key.span, "again here").related(*first, "first here"));
                     } else {
+                        places.insert(key.text.clone(), key.span);
                         rendered.push((key, value));
                     }
                 }

@@ -16,7 +16,7 @@ use crate::{Diagnostic, Node, SourceId, SourceMap, Span, Tree, codes};
 pub const TEXT_BYTES_MAX: usize = 16 << 20;
 
 /// Most values in one document after aliases are expanded.
-pub const NODES_MAX: usize = 200_000;
+pub const NODES_MAX: usize = 1_000_000;
 
 /// Most bytes of scalars in one document after aliases are expanded.
 pub const EXPANDED_BYTES_MAX: usize = 32 << 20;

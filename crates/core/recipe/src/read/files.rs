@@ -3,9 +3,10 @@
 use muster_doc::read::{Field, Findings, MapReader, is_template};
 use muster_doc::{Diagnostic, Key, Spanned, Tree, codes};
 
-use super::node_settings::{Author, Neighbours};
+use super::node_settings::{Author, Copying, Neighbours};
 use super::steps;
-use crate::{FileContent, RecipeFile, Role, Step, StepKind};
+use crate::copy_source::is_program;
+use crate::{CopySource, FileContent, RecipeFile, Role, Step, StepKind};
 
 /// The keys that say what is at a path.
 const FORMS: [&str; 10] = ["content", "template", "source", "absent", "folder", "link", "lines", "url", "git", "pip"];
@@ -144,6 +145,12 @@ impl Reader<'_> {
         }
 
         let name: Spanned<String> = map.optional(form, self.out)?;
+        match self.copying(form, &name, &file) {
+            Copying::ByHash(tree @ CopySource::Tree { .. }) => return self.add_tree(tree, file),
+            Copying::ByHash(source) => return self.add(RecipeFile { content: FileContent::Copy(source), ..file }),
+            Copying::Refused => return None,
+            Copying::InDocument => {}
+        }
         let Some(below) = self.neighbours.below(&name, self.out) else {
             let content = self.content(form, &name)?;
             return self.add(RecipeFile { content, ..file });
@@ -153,11 +160,16 @@ impl Reader<'_> {
                 value: format!("{}/{rest}", folder.value.trim_end_matches('/')),
                 span: folder.span,
             };
-            let content = self.content(form, &join(&name, &relative))?;
+            let name = join(&name, &relative);
+            let content = match self.copying(form, &name, &file) {
+                Copying::ByHash(source) => FileContent::Copy(source),
+                Copying::InDocument => self.content(form, &name)?,
+                Copying::Refused => return None,
+            };
             let relative = relative.strip_suffix(".j2").filter(|_| form == "template").unwrap_or(&relative);
             // A name is no template.
             let literal = if is_template(relative) { relative.replace('{', "{{ '{' }}") } else { relative.to_owned() };
-            let is_program = [&b"#!"[..], b"\x7fELF"].iter().any(|start| content.as_bytes().starts_with(start));
+            let is_program = content.is_program();
             self.add(RecipeFile {
                 path: join(&file.path, &literal),
                 content,
@@ -166,6 +178,27 @@ impl Reader<'_> {
                 ..file.clone()
             })?;
         }
+        Some(())
+    }
+
+    /// Validators and the warnings about commands need a step for each file.
+    fn copying(&mut self, form: &str, name: &Spanned<String>, file: &RecipeFile) -> Copying {
+        if form == "source" && file.validate.is_none() && !file.changed_by_commands {
+            self.neighbours.copying(name, self.out)
+        } else {
+            Copying::InDocument
+        }
+    }
+
+    fn add_tree(&mut self, tree: CopySource, mut file: RecipeFile) -> Option<()> {
+        let folder = file.path.value.trim_end_matches('/').to_owned();
+        if folder.is_empty() {
+            "/".clone_into(&mut file.path.value);
+        } else {
+            file.path.value = folder;
+            self.check_path(&file.path)?;
+        }
+        self.role.files.push(RecipeFile { content: FileContent::Copy(tree), is_deferred: true, ..file });
         Some(())
     }
 
@@ -212,10 +245,11 @@ impl Reader<'_> {
 }
 
 impl FileContent {
-    fn as_bytes(&self) -> &[u8] {
+    fn is_program(&self) -> bool {
         match self {
-            Self::Template(text) => text.as_str().unwrap_or_default().as_bytes(),
-            Self::Bytes(bytes) => &bytes.value,
+            Self::Template(text) => is_program(text.as_str().unwrap_or_default().as_bytes()),
+            Self::Bytes(bytes) => is_program(&bytes.value),
+            Self::Copy(source) => matches!(source, CopySource::File { is_program: true, .. }),
         }
     }
 }

@@ -15,21 +15,44 @@ use std::time::Duration;
 
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Node, Scalar, SourceId, SourceMap, Span, Spanned, Style, Tree, codes, suggest};
+use muster_types::text;
 
+use self::node_settings::Copying;
+use crate::CopySource;
 use crate::model::{AccessSpec, HookKind, HookSpec, Recipe, Role, SecretSpec};
 
 /// The file that makes a folder a recipe.
 const MAIN: &str = "recipe.yaml";
+
+/// The files in the folder of a recipe, by their paths in it.
+#[derive(Default)]
+pub struct RecipeFiles<'a> {
+    pub texts: BTreeMap<String, String>,
+    /// Those that are binary or large.
+    pub copies: BTreeMap<String, CopiedFile<'a>>,
+}
+
+pub struct CopiedFile<'a> {
+    pub source: CopySource,
+    /// For a recipe that needs its bytes, as for a template. The error is the reason.
+    pub read: Box<dyn Fn() -> Result<Vec<u8>, String> + 'a>,
+}
+
+impl RecipeFiles<'_> {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.texts.keys().chain(self.copies.keys()).map(String::as_str)
+    }
+}
 
 impl Recipe {
     /// Reads a recipe from the files of its folder. `folder` is the folder's name in messages.
     pub fn read(
         name: &str,
         folder: &str,
-        files: &BTreeMap<String, String>,
+        files: &RecipeFiles<'_>,
         sources: &mut SourceMap,
     ) -> (Option<Recipe>, Vec<Diagnostic>) {
-        let Some(text) = files.get(MAIN) else {
+        let Some(text) = files.texts.get(MAIN) else {
             let message = format!("the folder `{folder}` has no `{MAIN}`");
             let hint = format!("create `{folder}/{MAIN}`, or remove the folder");
             return (None, vec![Diagnostic::error(codes::RECIPE_BAD, message, hint)]);
@@ -196,7 +219,7 @@ fn access(
 /// The other files of the folder; each used one is added to the sources.
 struct Texts<'a> {
     folder: &'a str,
-    files: &'a BTreeMap<String, String>,
+    files: &'a RecipeFiles<'a>,
     sources: &'a mut SourceMap,
     added: BTreeMap<String, SourceId>,
     used: BTreeSet<String>,
@@ -208,40 +231,71 @@ impl node_settings::Neighbours for Texts<'_> {
     }
 
     fn bytes(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<Spanned<Vec<u8>>> {
+        if let Some(file) = self.files.copies.get(&name.value) {
+            return self.read_copied(name, (file.read)(), out).map(|value| Spanned { value, span: name.span });
+        }
         let text = self.scalar(name, out)?;
         Some(Spanned { value: text.as_str()?.into(), span: text.span })
     }
 
+    fn copying(&mut self, name: &Spanned<String>, _: &mut Findings) -> Copying {
+        let Some(file) = self.files.copies.get(&name.value) else { return Copying::InDocument };
+        self.used.insert(name.value.clone());
+        Copying::ByHash(file.source.clone())
+    }
+
     fn below(&mut self, folder: &Spanned<String>, _: &mut Findings) -> Option<Vec<String>> {
         let prefix = format!("{}/", folder.value.trim_end_matches('/'));
-        let paths: Vec<String> =
-            self.files.keys().filter_map(|path| path.strip_prefix(&prefix)).map(str::to_owned).collect();
+        let texts = self.files.texts.range(prefix.clone()..).map_while(|(path, _)| path.strip_prefix(&prefix));
+        let copies = self.files.copies.range(prefix.clone()..).map_while(|(path, _)| path.strip_prefix(&prefix));
+        let mut paths: Vec<String> = texts.chain(copies).map(str::to_owned).collect();
+        paths.sort();
         (!paths.is_empty()).then_some(paths)
     }
 }
 
 impl Texts<'_> {
-    fn scalar(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<Tree> {
-        let Some(text) = self.files.get(&name.value) else {
-            let known: Vec<&str> = self.files.keys().map(String::as_str).filter(|file| *file != MAIN).collect();
+    fn read_copied<T>(&mut self, name: &Spanned<String>, read: Result<T, String>, out: &mut Findings) -> Option<T> {
+        self.used.insert(name.value.clone());
+        let refuse = |reason| {
+            let message = format!("the folder `{}` cannot be read: {reason}", self.folder);
+            let hint = "templates and scripts must be text; other files can be copied with `source`";
+            out.push(Diagnostic::error(codes::RECIPE_LOADING, message, hint).at(name.span, "this file"));
+        };
+        read.map_err(refuse).ok()
+    }
+
+    fn text(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<String> {
+        if let Some(file) = self.files.copies.get(&name.value) {
+            let shown = format!("`{}`", name.value);
+            let text = (file.read)().and_then(|bytes| text::verbatim(&shown, bytes).map_err(|error| error.to_string()));
+            return self.read_copied(name, text, out);
+        }
+        let text = self.files.texts.get(&name.value).cloned();
+        if text.is_none() {
+            let known: Vec<&str> = self.files.names().filter(|file| *file != MAIN).collect();
             let message = format!("the folder `{}` has no file `{}`", self.folder, name.value);
             let hint = suggest::hint(&name.value, &known, "file");
             out.push(Diagnostic::error(codes::FILE_MISSING, message, hint).at(name.span, "no such file"));
-            return None;
-        };
+        }
+        text
+    }
+
+    fn scalar(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<Tree> {
+        let text = self.text(name, out)?;
         self.used.insert(name.value.clone());
         let source = *self
             .added
             .entry(name.value.clone())
             .or_insert_with(|| self.sources.add(format!("{}/{}", self.folder, name.value), text.clone()));
         let span = Span { source, start: 0, end: text.len() };
-        Some(Tree { node: Node::Scalar(Scalar { text: text.clone(), style: Style::Block }), span })
+        Some(Tree { node: Node::Scalar(Scalar { text, style: Style::Block }), span })
     }
 
     /// Warns of unused files, which are probably a mistake; Markdown files are ignored.
     fn unused(&self, tree: &Tree, out: &mut Findings) {
         let notes = |name: &str| name == MAIN || name.to_ascii_lowercase().ends_with(".md");
-        for name in self.files.keys().filter(|name| !notes(name) && !self.used.contains(*name)) {
+        for name in self.files.names().filter(|name| !notes(name) && !self.used.contains(*name)) {
             let message = format!("nothing in the recipe refers to `{}/{name}`", self.folder);
             let hint = "name it under `files`, or remove it";
             let at = Span { end: tree.span.start, ..tree.span };

@@ -6,7 +6,7 @@ use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Spanned, Tree};
 
 use super::{data, files, steps};
-use crate::{Role, StepKind};
+use crate::{CopySource, FileContent, RecipeFile, Role, StepKind};
 
 /// The files next to a recipe or a cluster file. The methods report what cannot be read.
 pub trait Neighbours {
@@ -15,8 +15,18 @@ pub trait Neighbours {
 
     fn bytes(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<Spanned<Vec<u8>>>;
 
+    fn copying(&mut self, name: &Spanned<String>, out: &mut Findings) -> Copying;
+
     /// The sorted paths of the files below a folder. `None` if it is no folder.
     fn below(&mut self, folder: &Spanned<String>, out: &mut Findings) -> Option<Vec<String>>;
+}
+
+/// How a `source` reaches the nodes.
+pub enum Copying {
+    ByHash(CopySource),
+    /// Its files are read one by one.
+    InDocument,
+    Refused,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,19 +59,33 @@ pub fn read_group(settings: &[Tree], neighbours: &mut dyn Neighbours, out: &mut 
     roles
 }
 
+/// The compiler takes replaced files out of an earlier tree, once it knows their paths on the node.
 fn drop_replaced(earlier: &mut Role, later: &Role) {
     let replacing =
         || later.steps.iter().filter(|step| step.kind != StepKind::Lines && step.each.is_none() && step.when.is_none());
-    let files =
-        later.files.iter().filter(|file| file.each.is_none() && file.when.is_none()).map(|file| &file.path.value);
+    let (trees, files): (Vec<_>, Vec<_>) = later
+        .files
+        .iter()
+        .filter(|file| file.each.is_none() && file.when.is_none())
+        .partition(|file| tree_of(file).is_some());
     let others = replacing().filter(|step| step.kind.is_of_path() && step.kind != StepKind::Attributes);
-    let paths: BTreeSet<&String> = files.chain(others.map(|step| &step.name.value)).collect();
+    let paths: BTreeSet<&String> =
+        files.iter().map(|file| &file.path.value).chain(others.map(|step| &step.name.value)).collect();
+    let is_replaced = |path: &String| {
+        paths.contains(path)
+            || trees.iter().any(|file| tree_of(file).is_some_and(|it| it.writes(&file.path.value, path.as_bytes())))
+    };
+
     earlier.data.retain(|name, _| !later.data.contains_key(name));
-    earlier.files.retain(|file| !paths.contains(&file.path.value));
+    earlier.files.retain(|file| tree_of(file).is_some() || !is_replaced(&file.path.value));
     earlier.steps.retain(|old| {
-        !(old.kind.is_of_path() && paths.contains(&old.name.value)
+        !(old.kind.is_of_path() && is_replaced(&old.name.value)
             || replacing().any(|new| new.kind == old.kind && new.name.value == old.name.value))
     });
+}
+
+fn tree_of(file: &RecipeFile) -> Option<&CopySource> {
+    if let FileContent::Copy(tree @ CopySource::Tree { .. }) = &file.content { Some(tree) } else { None }
 }
 
 pub(super) fn read(

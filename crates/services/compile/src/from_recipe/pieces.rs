@@ -1,7 +1,7 @@
 //! Turns the settings of groups and recipes into parts of a cloud-config, whose templates are not rendered yet.
 
 use muster_doc::{Key, Node, Spanned, Tree};
-use muster_recipe::{FileContent, RecipeFile, Role, Step, StepForm, StepKind};
+use muster_recipe::{CopySource, FileContent, RecipeFile, Role, Step, StepForm, StepKind};
 
 use crate::load::Verbatim;
 
@@ -19,6 +19,8 @@ pub(crate) struct Piece {
     /// Its key in `files`.
     pub(crate) path: Option<String>,
     pub(crate) tree: Tree,
+    /// What its entry of `write_files` stands for. That entry has no content, and becomes a step of the kind `copies`.
+    pub(crate) copy: Option<CopySource>,
     /// Whether it may contain templates of other programs.
     pub(crate) is_foreign: bool,
     /// The position in the group's list of the recipe whose variables and secrets it uses.
@@ -48,6 +50,7 @@ impl From<Tree> for Piece {
             shape: Shape::CloudConfig,
             path: None,
             tree,
+            copy: None,
             is_foreign: false,
             recipe: 0,
             source: PieceSource::Group,
@@ -121,6 +124,7 @@ fn of_file(file: &RecipeFile) -> Piece {
     let content = match &file.content {
         FileContent::Template(text) => Verbatim { content: text.clone(), base64: false },
         FileContent::Bytes(bytes) => Verbatim::of(bytes.value.clone(), bytes.span),
+        FileContent::Copy(_) => Verbatim { content: Tree::null(file.path.span), base64: false },
     };
     let has_implied_mode = file.is_program && file.mode.is_none();
     let mode = if has_implied_mode { Some("0755") } else { file.mode.as_deref() };
@@ -134,6 +138,7 @@ fn of_file(file: &RecipeFile) -> Piece {
         when: when(file.when.as_ref()),
         each: file.each.clone(),
         path: Some(file.path.value.clone()),
+        copy: if let FileContent::Copy(source) = &file.content { Some(source.clone()) } else { None },
         source: PieceSource::RecipeFile { needed_by_data: file.needed_by_data },
         ..Tree::map([("write_files", Tree::seq(vec![written], span))], span).into()
     }

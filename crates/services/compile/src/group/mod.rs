@@ -13,7 +13,7 @@ use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_val
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
 use muster_plan::OpenPort;
 use muster_provider::HostFolder;
-use muster_recipe::{HookKind, HookSpec};
+use muster_recipe::{CopySource, HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, GroupSpec, HostSpec};
 use muster_types::NodeName;
 
@@ -114,6 +114,8 @@ pub(crate) struct Part {
     /// Its key in `files`.
     path: Option<String>,
     pub(crate) tree: Prepared,
+    /// See `Piece::copy`.
+    pub(crate) copy: Option<CopySource>,
 }
 
 #[derive(Debug)]
@@ -201,11 +203,11 @@ impl Group {
         self.declarations.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
     }
 
-    /// Files that a variable has switched off, or whose list may be empty.
-    pub(crate) fn left_out(&self, index: u32) -> BTreeSet<&str> {
+    /// Files and trees that a variable has switched off, or whose list may be empty.
+    pub(crate) fn left_out(&self, index: u32) -> Vec<(&str, Option<&CopySource>)> {
         let parts =
             self.parts.iter().filter(|part| part.each.is_some() || !self.holds(part.recipe, part.when.as_ref(), index));
-        parts.filter_map(|part| part.path.as_deref()).collect()
+        parts.filter_map(|part| Some((part.path.as_deref()?, part.copy.as_ref()))).collect()
     }
 
     pub(crate) fn shared_folders(&self, index: u32) -> BTreeSet<PathBuf> {
@@ -410,6 +412,7 @@ impl GroupBuilder<'_, '_> {
                 source: piece.source,
                 when: piece.when,
                 path: piece.path,
+                copy: piece.copy,
                 tree,
             })
         });

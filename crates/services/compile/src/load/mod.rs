@@ -2,32 +2,29 @@
 
 mod inventory;
 pub(crate) mod neighbours;
+mod recipe_folder;
 mod tables;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use base64::Engine as _;
-use muster_built_in_recipes as built_in_recipes;
 use muster_doc::read::is_template;
 use muster_doc::{Diagnostic, Node, Scalar, SourceMap, Span, Spanned, Style, Tree, codes, decode_source, suggest};
 use muster_provider::HostFolder;
-use muster_recipe::Recipe;
+use muster_recipe::{CopySource, Copying, Recipe};
 use muster_spec::MountSpec;
 use muster_types::text;
 use sha2::{Digest as _, Sha256};
 
-use super::files::{Files, FilesOrigin, READ_BYTES_MAX, Unreadable};
+use super::files::{FilesOrigin, Inline, READ_BYTES_MAX, ScanFault, Unreadable, Unscanned};
 use super::layers::Folders;
 pub(crate) use inventory::{HostValues, InventoryHosts, with_inventories};
+use recipe_folder::RECIPES;
+pub(crate) use recipe_folder::{RecipeFolder, recipe_folder, recipe_names};
 
-/// Maximum number of files in a recipe, and maximum depth of its folders.
-const RECIPE_FILES_MAX: usize = 200;
-const RECIPE_DEPTH_MAX: usize = 4;
-
-/// The folder for recipes next to the cluster file.
-const RECIPES: &str = "recipes";
+const FETCH: &str = "let the nodes fetch it, with `git`, or with `url` and `unpack`";
 
 /// Reads files relative to the folder of the file that refers to them.
 pub(crate) struct Loader<'a> {
@@ -51,6 +48,11 @@ impl<'a> Loader<'a> {
         let mut hash = self.hash.borrow_mut();
         hash.update(Sha256::digest(name));
         hash.update(Sha256::digest(content));
+    }
+
+    fn add_copy_to_hash(&self, name: &str, source: &CopySource) {
+        let form = if source.manifest().is_some() { "tree" } else { "file" };
+        self.add_to_hash(&format!("{name}\0{form}"), &source.content().hash.0);
     }
 
     /// Loads a recipe by name; a folder next to the cluster file takes precedence over a built-in recipe. Each recipe is read
@@ -95,8 +97,11 @@ impl<'a> Loader<'a> {
                     return None;
                 }
             };
-        for (path, text) in &files {
+        for (path, text) in &files.texts {
             self.add_to_hash(&format!("{}/{path}", name.value), text.as_bytes());
+        }
+        for (path, file) in &files.copies {
+            self.add_copy_to_hash(&format!("{}/{path}", name.value), &file.source);
         }
         let (recipe, mut diagnostics) = Recipe::read(&name.value, &shown, &files, sources);
         for diagnostic in &mut diagnostics {
@@ -119,20 +124,51 @@ impl<'a> Loader<'a> {
             }
             Err(Unreadable::TooLarge) => {
                 let message = format!("`{}` is larger than {} MiB", path.value, READ_BYTES_MAX >> 20);
-                let hint = "let the node download large files itself, with `url` and `sha256`";
+                let hint =
+                    "a larger file can only be copied: with `source`, and without `validate` or `changed_by_commands`";
                 out.push(Diagnostic::error(codes::FILE_TOO_LARGE, message, hint).at(path.span, "too large"));
                 return None;
             }
             Err(reason) => reason,
         };
         let message = format!("`{}` cannot be read: {reason}", path.value);
-        let hint = if matches!(reason, Unreadable::NoTarget(_)) {
-            "correct the link, or remove it; Muster copies what a link leads to"
-        } else {
-            "write a path relative to the folder of the file that names it, or an absolute path"
-        };
-        out.push(Diagnostic::error(codes::FILE_MISSING, message, hint).at(path.span, "refers to a file"));
+        out.push(Diagnostic::error(codes::FILE_MISSING, message, hint_for(&reason)).at(path.span, "refers to a file"));
         None
+    }
+
+    /// Hashes a folder or a large file that the cluster file names as a `source`.
+    fn copying(&self, path: &Spanned<String>, out: &mut Vec<Diagnostic>) -> Copying {
+        match self.scan(path) {
+            Ok(None) => Copying::InDocument,
+            Ok(Some(source)) => {
+                self.add_copy_to_hash(&path.value, &source);
+                Copying::ByHash(source)
+            }
+            Err(refusal) => {
+                out.push(refusal);
+                Copying::Refused
+            }
+        }
+    }
+
+    fn scan(&self, path: &Spanned<String>) -> Result<Option<CopySource>, Diagnostic> {
+        let files = self.folders.files();
+        let scan = files.scan(&self.folders.of(path.span).join(&path.value), Inline::All);
+        let Some(scan) = scan.map_err(|unscanned| not_scanned(path, &unscanned))? else { return Ok(None) };
+        let content = scan.root.content;
+        if !scan.root.is_tree {
+            return Ok(Some(CopySource::File { content, is_program: scan.is_program }));
+        }
+
+        let manifest = files.manifest(content).map_err(|error| {
+            let message = format!("`{}` cannot be read: {error}", path.value);
+            Diagnostic::error(codes::FILE_MISSING, message, "run `muster up` with the original files")
+                .at(path.span, "this folder")
+        })?;
+        if manifest.contents().next().is_none() {
+            return Err(without_files(path));
+        }
+        Ok(Some(CopySource::Tree { content, manifest }))
     }
 
     /// A folder of this machine that is mounted on nodes.
@@ -199,6 +235,33 @@ impl<'a> Loader<'a> {
     }
 }
 
+fn hint_for(reason: &Unreadable) -> &'static str {
+    if matches!(reason, Unreadable::NoTarget(_)) {
+        "correct the link, or remove it; Muster copies what a link leads to"
+    } else {
+        "write a path relative to the folder of the file that names it, or an absolute path"
+    }
+}
+
+fn not_scanned(source: &Spanned<String>, Unscanned { path, fault }: &Unscanned) -> Diagnostic {
+    let (code, hint) = match fault {
+        ScanFault::Unreadable(reason) => (codes::FILE_MISSING, hint_for(reason)),
+        ScanFault::Unlisted(_) => (codes::FILE_MISSING, "check the folder and its permissions"),
+        ScanFault::Loop => (codes::FILE_MISSING, "remove the link, or declare it with `link`"),
+        ScanFault::LargeFile => (codes::FILE_TOO_LARGE, "let the nodes download it, with `url` and `sha256`"),
+        ScanFault::LargeTree | ScanFault::ManyEntries | ScanFault::Deep => (codes::FILE_TOO_LARGE, FETCH),
+    };
+    let shown = format!("{}/{path}", source.value.trim_end_matches('/'));
+    Diagnostic::error(code, format!("`{}` {fault}", shown.trim_end_matches('/')), hint).at(source.span, "this source")
+}
+
+/// It may be a submodule or a share that is not there, and the nodes would lose all its files.
+fn without_files(folder: &Spanned<String>) -> Diagnostic {
+    let message = format!("the folder `{}` has no files", folder.value);
+    Diagnostic::error(codes::FILE_MISSING, message, "for an empty folder, write `folder: true`")
+        .at(folder.span, "empty")
+}
+
 /// SHA-256 of the texts in their order, lower-case hex. File names are not included, since a file may have several
 /// paths.
 pub fn sources_hash(sources: &SourceMap) -> String {
@@ -237,91 +300,4 @@ impl Verbatim {
         };
         Self { content: Tree::text(text, span), base64: true }
     }
-}
-
-/// The files of a recipe, by path.
-pub(crate) struct RecipeFolder {
-    /// `None` if it is built in.
-    pub(crate) place: Option<PathBuf>,
-    /// Its name in messages.
-    pub(crate) shown: String,
-    pub(crate) files: BTreeMap<String, String>,
-}
-
-/// Finds a recipe by name, for a cluster file in this folder.
-pub(crate) fn recipe_folder(disk: &dyn Files, folder: &Path, name: &str) -> Result<Option<RecipeFolder>, Diagnostic> {
-    let beside = folder.join(RECIPES).join(name);
-    if !disk.is_folder(&beside) {
-        let files = with_borrowed(built_in(name));
-        let found = RecipeFolder { place: None, shown: format!("built-in:{name}"), files };
-        return Ok(Some(found).filter(|found| !found.files.is_empty()));
-    }
-    let mut files = BTreeMap::new();
-    read_folder(disk, &beside, "", 0, &mut files).map_err(|reason| {
-        let message = format!("the recipe `{name}` cannot be read: {reason}");
-        Diagnostic::error(codes::RECIPE_LOADING, message, "check the files in the recipe's folder")
-    })?;
-    Ok(Some(RecipeFolder { place: Some(beside), shown: format!("{RECIPES}/{name}"), files: with_borrowed(files) }))
-}
-
-/// The names of the recipes that a cluster file in this folder can use.
-pub(crate) fn recipe_names(disk: &dyn Files, folder: &Path) -> BTreeSet<String> {
-    let folder = folder.join(RECIPES);
-    let beside = disk.list(&folder).into_iter().flatten().flatten().filter(|name| disk.is_folder(&folder.join(name)));
-    let built_in = built_in_recipes::paths().filter_map(|path| path.split_once('/').map(|(name, _)| name.to_owned()));
-    beside.filter(|name| !name.starts_with('.')).chain(built_in).collect()
-}
-
-/// Adds the files of built-in recipes that a recipe names, as in `source: built-in/nfs/share.sh`, and the functions for hosts.
-fn with_borrowed(mut files: BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let main = files.get("recipe.yaml").cloned().unwrap_or_default();
-    for word in main.split(|letter: char| letter.is_whitespace() || ",}\"'".contains(letter)) {
-        let path = word.strip_prefix("built-in/").filter(|path| !path.contains(".."));
-        if let Some(text) = path.and_then(built_in_recipes::text) {
-            files.entry(word.to_owned()).or_insert(text);
-        } else if word == "built-in/host.sh" {
-            files.entry(word.to_owned()).or_insert_with(|| muster_cloudinit::host::script(""));
-        }
-    }
-    files
-}
-
-fn built_in(name: &str) -> BTreeMap<String, String> {
-    let prefix = format!("{name}/");
-    let files = built_in_recipes::paths()
-        .filter_map(|path| Some((path.strip_prefix(&prefix)?.to_owned(), built_in_recipes::text(path)?)));
-    files.collect()
-}
-
-/// Reads the text files of a folder, by relative path. Hidden files and editor backups are skipped.
-fn read_folder(
-    disk: &dyn Files,
-    folder: &Path,
-    prefix: &str,
-    depth: usize,
-    files: &mut BTreeMap<String, String>,
-) -> Result<(), String> {
-    if depth > RECIPE_DEPTH_MAX {
-        return Err(format!("its folders are nested deeper than {RECIPE_DEPTH_MAX}"));
-    }
-    for name in disk.list(folder).ok_or("it is not a folder")?.map_err(|reason| reason.to_string())? {
-        if name.starts_with('.') || name.ends_with('~') {
-            continue;
-        }
-        let path = folder.join(&name);
-        if disk.is_folder(&path) {
-            read_folder(disk, &path, &format!("{prefix}{name}/"), depth + 1, files)?;
-            continue;
-        }
-        if files.len() >= RECIPE_FILES_MAX {
-            return Err(format!("it has more than {RECIPE_FILES_MAX} files"));
-        }
-        let bytes = disk.read(&path).map_err(|reason| format!("`{prefix}{name}`: {reason}"))?;
-        let name = format!("{prefix}{name}");
-        let shown = format!("`{name}`");
-        // The other files may be copied to nodes.
-        let text = if name == "recipe.yaml" { text::decode(&shown, &bytes) } else { text::verbatim(&shown, bytes) };
-        files.insert(name, text.map_err(|error| error.to_string())?);
-    }
-    Ok(())
 }

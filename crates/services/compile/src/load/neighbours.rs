@@ -7,15 +7,13 @@ use muster_cloudinit::STEPS_MAX;
 use muster_doc::read::Findings;
 use muster_doc::template::RENDERED_BYTES_MAX;
 use muster_doc::{Diagnostic, SourceMap, Spanned, Tree, codes};
-use muster_recipe::{Neighbours, Role};
+use muster_recipe::{Copying, Neighbours, Role};
 
-use super::Loader;
-use crate::files::{Files, Unlisted};
+use super::{FETCH, Loader, without_files};
+use crate::files::{FOLDER_DEPTH_MAX, Files, Unlisted};
 
-const DEPTH_MAX: usize = 16;
 /// Links may lead to the same folders again and again, without a loop or a file.
 const FOLDERS_MAX: usize = 50_000;
-const FETCH: &str = "let the nodes fetch it, with `git`, or with `url` and `unpack`";
 
 pub(crate) struct BesideFile<'a, 'f> {
     loader: &'a Loader<'f>,
@@ -24,7 +22,7 @@ pub(crate) struct BesideFile<'a, 'f> {
     bytes: usize,
 }
 
-/// Collects the files below a folder. Links are followed.
+/// Collects the files below a folder that gets a step for each file. Links are followed.
 struct Walk<'a> {
     disk: &'a dyn Files,
     /// As the cluster file names it.
@@ -91,6 +89,10 @@ impl Neighbours for BesideFile<'_, '_> {
         Some(Spanned { value, span: name.span })
     }
 
+    fn copying(&mut self, name: &Spanned<String>, out: &mut Findings) -> Copying {
+        if self.is_full() { Copying::Refused } else { self.loader.copying(name, &mut out.diagnostics) }
+    }
+
     fn below(&mut self, folder: &Spanned<String>, out: &mut Findings) -> Option<Vec<String>> {
         let root = self.loader.folders.of(folder.span).join(&folder.value);
         let disk = self.loader.folders.files();
@@ -102,13 +104,8 @@ impl Neighbours for BesideFile<'_, '_> {
             return Some(Vec::new());
         }
 
-        // It may be a submodule or a share that is not there, and the nodes would lose all its files.
         if walk.files.is_empty() {
-            let message = format!("the folder `{}` has no files", folder.value);
-            out.push(
-                Diagnostic::error(codes::FILE_MISSING, message, "for an empty folder, write `folder: true`")
-                    .at(folder.span, "empty"),
-            );
+            out.push(without_files(folder));
         }
         walk.files.sort();
         Some(walk.files)
@@ -137,7 +134,7 @@ impl Walk<'_> {
         }
         self.folders += 1;
         self.require(self.folders, FOLDERS_MAX, "folders")?;
-        self.require(self.above.len(), DEPTH_MAX, "levels of folders")?;
+        self.require(self.above.len(), FOLDER_DEPTH_MAX, "levels of folders")?;
 
         self.above.push(real);
         for name in names.iter().filter(|name| *name != ".git") {

@@ -84,7 +84,7 @@ impl Compiled {
             let (mib, most) = (bytes.div_ceil(1 << 20), DOCUMENT_BYTES_MAX >> 20);
             let message =
                 format!("the configuration of `{name}` has {mib} MiB with all its files; the limit is {most} MiB");
-            let hint = "let the nodes download large files with `url`, or share a folder with `mounts`";
+            let hint = "copy files that need no template with `source` and a folder, or let the nodes download them with `url`";
             return Err(vec![Diagnostic::error(codes::YAML_TOO_LARGE, message, hint).at(config.span, "of this group")]);
         }
         let mut document = muster_cloudinit::read_document(&config)?;

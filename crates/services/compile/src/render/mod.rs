@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod backups;
 mod certificates;
+pub(crate) mod copies;
 mod data;
 pub(crate) mod derived;
 pub(crate) mod dry;
@@ -244,10 +245,12 @@ impl Compiled {
                 parts.clear();
                 break;
             }
-            parts.extend(trees);
+            parts.extend(trees.into_iter().map(|tree| (part, tree)));
         }
-        for part in parts {
-            merged = merge::merge(merged, part, out);
+        self.place_copies(&mut parts, out);
+        let mut merger = merge::Merger::default();
+        for (_, tree) in parts {
+            merged = merger.merge(merged, tree, out);
         }
         reloads::forget(&mut merged, &group.left_out(index));
         if self.is_sandbox_copy() {

@@ -42,6 +42,7 @@ impl Compiled {
             let probed_scope = other_scope.as_ref().unwrap_or(scope);
             let probe = || with_other_secrets(|| self.templates.render_partly(&part.tree, probed_scope, &self.sources));
             inspect(&mut tree, if uses_secrets || other_scope.is_some() { Some(&probe) } else { None });
+            self.add_texts_of_copy(part, &mut tree).map_err(|found| vec![found])?;
             shaped(part, tree)
         };
         let Some(each) = &part.each else { return render(scope, None) };

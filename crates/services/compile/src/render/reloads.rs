@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use muster_doc::{Node, Tree};
+use muster_recipe::CopySource;
 
 /// Removes files that are not written from the watched files of reloads, and then reloads without any watched file.
-pub(super) fn forget(config: &mut Tree, left_out: &BTreeSet<&str>) {
+pub(super) fn forget(config: &mut Tree, left_out: &[(&str, Option<&CopySource>)]) {
     let files = config.get("write_files").and_then(Tree::as_seq).unwrap_or_default();
     let own = |key| config.get("muster").and_then(|block| block.get(key)?.as_seq()).unwrap_or_default();
     let listed =
@@ -15,11 +16,16 @@ pub(super) fn forget(config: &mut Tree, left_out: &BTreeSet<&str>) {
         .filter_map(|file| file.get("path"))
         .chain(listed.filter_map(|entry| entry.get("name")))
         .chain(own("absent"));
-    let written: BTreeSet<String> = paths.filter_map(Tree::as_str).map(str::to_owned).collect();
+    let in_trees = own("reload").iter().filter_map(|entry| entry.get("watched")?.as_map()).flatten();
+    let in_trees = in_trees.map(|(key, _)| key.text.as_str());
+    let written: BTreeSet<String> = paths.filter_map(Tree::as_str).chain(in_trees).map(str::to_owned).collect();
     let gone = |path: &Tree| {
         path.as_str().is_some_and(|path| {
             let is_below = |other: &str| std::path::Path::new(other).starts_with(path);
-            left_out.iter().any(|other| is_below(other)) && !written.iter().any(|other| is_below(other))
+            let is_in_tree =
+                |root: &str, tree: &CopySource| tree.entry_at(root, path.trim_end_matches('/').as_bytes()).is_some();
+            left_out.iter().any(|(other, copy)| is_below(other) || copy.is_some_and(|tree| is_in_tree(other, tree)))
+                && !written.iter().any(|other| is_below(other))
         })
     };
     let Some(reloads) = child(config, "muster").and_then(|block| child(block, "reload")) else { return };

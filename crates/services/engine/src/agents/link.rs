@@ -115,6 +115,11 @@ pub trait AgentLink: Send + Sync {
 
     async fn apply(&self, request: &ApplyRequest) -> Result<LinkStream<ApplyEvent>, LinkError>;
 
+    /// Sends encoded pieces of content. The caller sets the time limit.
+    async fn put_content(&self, _body: Vec<u8>) -> Result<(), LinkError> {
+        Err(LinkError::Untrusted { reason: "it cannot receive files".to_owned() })
+    }
+
     async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError>;
 
     /// Runs a shell command on the node; its exit is the last item. Dropping the stream kills it and all its child processes.

@@ -171,6 +171,10 @@ impl AgentLink for TransportLink {
         Ok(items(self.client.apply(request).await?))
     }
 
+    async fn put_content(&self, body: Vec<u8>) -> Result<(), LinkError> {
+        self.client.put_content(body).await.map_err(LinkError::from)
+    }
+
     async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError> {
         let redactor = self.redactor.clone();
         Ok(Box::pin(items(self.client.checks(checks).await?).map_ok(move |event| redactor.clean_check(event))))

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_doc::{Node, Scalar, SourceMap, Tree, parse};
+use muster_cloudinit::{Document, Step, StepKind, document_hash};
+use muster_doc::{Node, Scalar, Tree, emit};
 use muster_provider::Publication;
 use muster_store::{NodeRecord, Reading};
 use muster_types::{ClusterName, GroupName, NodeName, Redacted};
 
 use crate::compile::migrations::former_commands;
-use crate::compile::{DesiredNode, Hook, HookKind, Members, NodeValues, RenderFault, Rendered, written};
+use crate::compile::{DesiredNode, Hook, HookKind, Members, NodeValues, RenderFault, Rendered};
 use crate::desired_state::DesiredState;
+use crate::stored::{self, Applied};
 
 /// Lists whose items run once.
 const COMMANDS: [&str; 2] = ["bootcmd", "runcmd"];
@@ -42,6 +44,10 @@ impl DesiredState for WithExecutedCommands<'_> {
 
     fn reading(&self) -> Reading {
         self.desired_state.reading()
+    }
+
+    fn files(&self) -> Option<std::sync::Arc<dyn crate::compile::files::Files>> {
+        self.desired_state.files()
     }
 
     fn is_rollback(&self) -> bool {
@@ -81,22 +87,39 @@ impl DesiredState for WithExecutedCommands<'_> {
 
 /// Replaces commands in a rendered document by the form in which the node has run them, unless the file has changed them.
 pub(crate) fn as_run(rendering: Rendering<'_>, rendered: Rendered, record: Option<&NodeRecord>) -> Rendered {
-    let record = record.filter(|record| record.document_hash.as_ref() != Some(&rendered.hash));
+    let record = record.filter(|record| record.document_hash.as_deref() != Some(rendered.document.hash()));
     let kept = record.and_then(|record| {
-        let mut applied = read(record.document.as_ref()?.expose())?;
-        let mut wanted = read(&rendered.document)?;
+        let applied = known(record).filter(|applied| has_other_commands(applied, &rendered.document))?;
+        let mut applied = applied.tree()?;
+        let mut wanted = rendered.document.tree()?;
         let recorded = record.values.get(NodeValues::RAN_AS).and_then(|text| serde_json::from_str(text.expose()).ok());
         let ran_as = recorded.unwrap_or_else(|| find_ran_as(rendering, &applied, &wanted));
         let is_kept = keep_forms(&ran_as, &mut applied, &mut wanted);
-        (keep_line_ends(&applied, &mut wanted) || is_kept).then_some(wanted)
+        if keep_line_ends(&applied, &mut wanted) || is_kept { Document::of(&wanted).ok() } else { None }
     });
     match kept {
         None => rendered,
-        Some(config) => {
-            let (document, hash) = written(&config);
-            Rendered { document, hash, ..rendered }
+        Some(document) => Rendered { document, ..rendered },
+    }
+}
+
+/// Without it, no former form is known, and the agent judges the commands by its journal.
+fn known(record: &NodeRecord) -> Option<&Document> {
+    if let Applied::Known(document) = stored::applied(record) { Some(document) } else { None }
+}
+
+/// Most edits change no command, and need no look at how the commands are written.
+fn has_other_commands(applied: &Document, wanted: &Document) -> bool {
+    fn command(step: &Step) -> Option<[&str; 2]> {
+        match &step.kind {
+            StepKind::Command(command) => Some([step.hash.as_str(), &command.text]),
+            StepKind::Reload(reload) => Some([step.id.as_str(), &reload.text]),
+            StepKind::Ensure(_) | StepKind::FinalMessage(_) | StepKind::PowerState(_) => Some([step.hash.as_str(), ""]),
+            _ => None,
         }
     }
+    let known: BTreeSet<_> = applied.steps.iter().filter_map(command).collect();
+    wanted.steps.iter().filter_map(command).any(|command| !known.contains(&command))
 }
 
 /// Completes the record of a node once, before its document is replaced.
@@ -105,9 +128,9 @@ pub(crate) fn record_ran_as(rendering: Rendering<'_>, record: &mut NodeRecord) {
     if record.values.contains_key(NodeValues::RAN_AS) {
         return;
     }
-    let found = record.document.as_ref().and_then(|applied| {
+    let found = known(record).and_then(|applied| {
         let wanted = rendering.desired_state.render(rendering.node, rendering.members).ok()?;
-        Some(find_ran_as(rendering, &read(applied.expose())?, &read(&wanted.document)?))
+        Some(find_ran_as(rendering, &applied.tree()?, &wanted.document.tree()?))
     });
     let text = serde_json::json!(found.unwrap_or_default()).to_string();
     record.values.insert(NodeValues::RAN_AS.to_owned(), Redacted::new(text));
@@ -157,12 +180,9 @@ fn items(list: &mut Tree) -> &mut [Tree] {
     if let Node::Seq(items) = &mut list.node { items } else { &mut [] }
 }
 
+/// Records store it, so it must stay the same.
 fn hash(command: &Tree) -> String {
-    written(command).1
-}
-
-fn read(document: &str) -> Option<Tree> {
-    parse(&mut SourceMap::default(), "document", document).0
+    document_hash(&format!("#cloud-config\n{}", emit(command)))
 }
 
 /// Ignores a trailing line break of commands that have run, since an editor or `muster file fmt` may add or remove it.
@@ -199,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_trailing_line_break_does_not_change_a_command() {
-        let read = |text: &str| read(text).unwrap();
+        let read = |text: &str| Document::parse(text).unwrap().tree().unwrap();
         let applied = read("runcmd: [\"one\\n\", two, \"two\\n\", [three]]");
         let mut wanted = read("runcmd: [one, \"two\\n\", [three], \"four\\n\"]");
         assert!(keep_line_ends(&applied, &mut wanted));

@@ -117,15 +117,13 @@ fn messages_for_files(script: &str, files: &str) -> String {
 #[test]
 fn a_tree_is_copied_completely_or_refused_with_the_cause() {
     for (script, words) in [
-        (r#"touch "$(printf 'site/old/caf\351.html')""#, r"`site/old` cannot be copied: the name `caf\xe9.html` in it"),
-        (r#"mkdir "$(printf 'site/\344')""#, r"`site` cannot be copied: the name `\xe4` in it is not UTF-8"),
         ("ln -s .. site/old/up", "`site/old/up` is a link to a folder that contains it"),
         ("ln -s ../.. site/old/out", "`site/old/out` is a link to a folder that contains it"),
         ("ln -s a site/b; ln -s b site/a", "`site/a` cannot be read: filesystem loop"),
         ("ln -s gone site/a", "`site/a` cannot be read: it is a link to `gone`, which does not exist"),
-        ("mkdir -p site/$(seq -s / 17)", "`site` has more than 16 levels of folders"),
-        ("cd site; seq 2000 | xargs touch", "`site` has more than 2000 files"),
-        ("cd site; seq 1000 | xargs truncate -s 4000000", "the files of this group have more than 64 MiB"),
+        ("mkdir -p site/$(seq -s / 65)", "`site` has more than 64 levels of folders"),
+        ("truncate -s 2049M site/old/image", "`site/old/image` is larger than 2 GiB"),
+        ("cd site; seq 17 | xargs truncate -s 1G", "`site` has more than 16 GiB"),
     ] {
         let script = format!("mkdir -p site/old; touch site/index.html; {script}");
         let messages = messages_for_files(&script, "{ /srv/site: { source: site } }");
@@ -134,9 +132,23 @@ fn a_tree_is_copied_completely_or_refused_with_the_cause() {
 }
 
 #[test]
+fn a_folder_of_templates_needs_names_in_utf_8() {
+    let script = r#"mkdir site; touch site/index.html "$(printf 'site/caf\351.html')""#;
+    let messages = messages_for_files(script, "{ /srv/site: { template: site } }");
+    assert!(messages.contains(r"the name `caf\xe9.html` in it is not UTF-8"), "{messages}");
+}
+
+#[test]
+fn a_copied_script_with_the_line_ends_of_windows_is_refused() {
+    let script = r"mkdir site; printf '#!/bin/sh\r\ntrue\r\n' > site/run.sh";
+    let messages = messages_for_files(script, "{ /srv/site: { source: site } }");
+    assert!(messages.contains("/srv/site/run.sh") && messages.contains("CRLF"), "{messages}");
+}
+
+#[test]
 fn what_templates_give_is_counted_while_they_are_rendered() {
     let each = r#"{ "/srv/{{ item }}": { source: big, each: "{{ range(2000) | list }}" } }"#;
-    let messages = messages_for_files("truncate -s 4000000 big", each);
+    let messages = messages_for_files("truncate -s 60000 big", each);
     assert!(messages.contains("the templates for one node give more than 64 MiB"), "{messages}");
 
     let script = r#"mkdir site; for n in $(seq 1000); do echo '{{ "x" * 8000000 }}' > site/$n; done"#;
@@ -146,7 +158,8 @@ fn what_templates_give_is_counted_while_they_are_rendered() {
 
 #[test]
 fn too_many_steps_are_named_by_their_kind() {
-    let users: Vec<String> = (0..2001).map(|number| format!("{{ name: u{number} }}")).collect();
+    let users: Vec<String> =
+        (0..=muster_cloudinit::STEPS_MAX / 2).map(|number| format!("{{ name: u{number} }}")).collect();
     let file = format!("cluster: shop\ngroups: {{ a: {{ cloud_init: {{ users: [{}] }} }} }}\n", users.join(", "));
     assert_refused(&[], &file, "of them for users");
 }

@@ -32,7 +32,7 @@ use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, PlannedWork, ServicePlan};
 use crate::run::{fixed_networks, known_warnings};
 use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
-use crate::state::{backlog, outdated, rollback};
+use crate::state::{backlog, copied_content, outdated, rollback};
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -180,9 +180,9 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.expiring_after(time);
         }
         let preconditions = Preconditions::of(&prepared);
-        let mut hazard = Box::pin(engine.hazard(compiled, &mut prepared, |text| context.reporter.warning(text))).await;
+        let mut hazard = Box::pin(engine.hazard(&mut prepared, |text| context.reporter.warning(text))).await;
         if is_of_user(compiled, extent, &version) {
-            Box::pin(objections::check_plan(engine, compiled, &mut prepared, context)).await?;
+            Box::pin(objections::check_plan(compiled, &mut prepared, context)).await?;
         }
         if let Some(record) = &record {
             hazard = Box::pin(hazard_of_record(record, cluster, prepared.plan(), context)).await.or(hazard);
@@ -258,6 +258,14 @@ impl FilePlan<'_> {
         let Self { mut prepared, services, cluster, applied, resources, version, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
+        Box::pin(copied_content::store(compiled, runner.engine, &runner.token, context)).await?;
+        if let Some(applied) = applied.as_deref().filter(|_| prepared.reverts_on_failure()) {
+            // A revert returns to it. Content that it has lost must not keep the cluster from getting a new version.
+            if let Err(failure) = Box::pin(copied_content::store(applied, runner.engine, &runner.token, context)).await
+            {
+                tracing::warn!(error = failure.message(), "cannot store the content of the current version");
+            }
+        }
         Box::pin(runner.engine.begin_run(&prepared, version.number(), origin::author(context))).await?;
 
         let pki = context.pki(&opened.name);

@@ -10,8 +10,8 @@ use crate::file::{ClusterFile, origin};
 use crate::run::guards::Findings;
 use crate::run::runner::Runner;
 use crate::run::services::{self, ServicePlan};
-use crate::state::outdated;
 use crate::state::versions::{self, FormerPlan, History};
+use crate::state::{copied_content, outdated};
 
 /// The goal of healing, of automatic scaling, and of the commands of replaced tools.
 pub struct RepairGoal<'a> {
@@ -48,7 +48,7 @@ impl<'a> RepairGoal<'a> {
         let mut hazard = if let Some(excess) = self.approval.and_then(|approval| approval.excess(&prepared)) {
             Some(excess)
         } else if self.has_new_files || self.approval.is_some() {
-            Box::pin(engine.hazard(compiled, &mut prepared, |text| tracing::warn!("{text}"))).await
+            Box::pin(engine.hazard(&mut prepared, |text| tracing::warn!("{text}"))).await
         } else {
             None
         };
@@ -74,6 +74,7 @@ impl RepairPlan<'_> {
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
         let ClusterFile { compiled, opened } = self.goal.cluster;
         let context = runner.context;
+        Box::pin(copied_content::store(compiled, runner.engine, &runner.token, context)).await?;
         Box::pin(runner.engine.begin_run(&self.prepared, self.history.index.current, origin::author(context))).await?;
         if self.goal.has_new_files {
             outdated::clear(&context.pki(&opened.name))?;

@@ -9,7 +9,7 @@ use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
 use muster_sql::{Connection, Key, Server};
 use muster_store::{Documents, Durability, StoreError};
 use muster_store_sql::migrations::earlier_records;
-use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
+use muster_store_sql::{Keep, KeptFile, RECORDS, encrypted_file};
 
 use crate::state::{backend, files};
 
@@ -45,8 +45,9 @@ pub(crate) fn write_state(
         None => (paths.database(), queue_file(paths)),
     };
     let mut copy = work.join("backup");
-    muster_store_sql::back_up(&records, &copy, || {
-        Ok(entries(shared.is_some(), paths, documents)?.into_iter().filter(|entry| is_wanted(&entry.path)).collect())
+    muster_store_sql::back_up(&records, &copy, |keep| {
+        let mut keep_wanted = |entry: KeptFile| if is_wanted(&entry.path) { keep(entry) } else { Ok(()) };
+        each_entry(shared.is_some(), paths, documents, &mut keep_wanted)
     })?;
     let has_queue = file_has_tasks(&queue).map_err(|error| {
         io::Error::other(format!("cannot read the task queue {}: {}", queue.display(), muster_stdx::chain(&error)))
@@ -93,20 +94,27 @@ pub(crate) fn export(server: &Server, records: &Path, queue: Option<&Path>) -> R
     Ok(())
 }
 
-fn entries(is_shared: bool, paths: &Paths, documents: &Documents) -> io::Result<Vec<KeptFile>> {
-    // After a move, the outputs exist both as a document and as a file.
-    let documents = documents.list()?.into_iter();
-    let documents = documents.filter(|found| is_shared || !files::is_template_output(&found.name));
-    let mut entries: Vec<_> = documents.map(|found| KeptFile { path: found.name, content: found.content }).collect();
-    for path in files::external(&paths.state)? {
+fn each_entry(is_shared: bool, paths: &Paths, documents: &Documents, keep: Keep<'_>) -> Result<(), StoreError> {
+    documents.scan(&mut |found| {
+        // After a move, the outputs exist both as a document and as a file.
+        if !is_shared && files::is_template_output(&found.name) {
+            return Ok(());
+        }
+        keep(KeptFile { path: found.name, content: found.content })
+    })?;
+
+    let unreadable = |error: io::Error| StoreError::Io { operation: "read the files", source: error.into() };
+    for path in files::external(&paths.state).map_err(unreadable)? {
         if is_shared && files::is_template_output(&path.to_string_lossy()) {
             continue;
         }
         match fs_err::read(paths.state.join(&path)) {
             // It was removed meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            content => entries.push(KeptFile { path: path.to_string_lossy().into_owned(), content: content? }),
+            content => {
+                keep(KeptFile { path: path.to_string_lossy().into_owned(), content: content.map_err(unreadable)? })?;
+            }
         }
     }
-    Ok(entries)
+    Ok(())
 }

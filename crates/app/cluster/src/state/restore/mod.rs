@@ -2,6 +2,7 @@
 
 pub mod contents;
 mod controller;
+mod copied_content;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Seek as _;
@@ -62,6 +63,7 @@ struct Backup {
     /// The decrypted copy.
     path: PathBuf,
     store: SqlStore,
+    /// Without copied content, which is read piece by piece.
     entries: Vec<KeptFile>,
     /// Holds the copy, and so is dropped last.
     folder: tempfile::TempDir,
@@ -304,6 +306,7 @@ impl Backup {
         muster_stdx::create_private_dir(&context.paths.cluster(name))?;
         home::claim(name, &home::Uses::of(record), context)?;
         let own = context.documents_of(name);
+        self.restore_content(&own)?;
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
         context.documents().commit(writes)?;

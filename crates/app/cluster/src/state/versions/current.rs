@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_app::error::Failure;
+use muster_engine::compile::files::Scan;
 use muster_engine::compile::{KeptDefaults, Retained};
 use muster_store::{Documents, Reading, Revision, StoredDocument, Write};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,8 @@ struct Label {
     kept_defaults: Option<KeptDefaults>,
     #[serde(default)]
     has_private_files: bool,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    copies: BTreeMap<String, Scan>,
 }
 
 /// The path of the cluster file, and all files by their paths.
@@ -39,10 +42,13 @@ pub(crate) fn read(documents: &Documents) -> Result<Option<Current>, Failure> {
     let documents = documents.at(PREFIX);
     let all = documents.list()?;
     let Some(label) = all.iter().find(|found| found.name == LABEL) else { return Ok(None) };
-    let Label { number, reading, retained, kept_defaults, has_private_files } = documents.parse(label)?;
+    let Label { number, reading, retained, kept_defaults, has_private_files, copies } = documents.parse(label)?;
 
     let Some((main, files)) = files_among(all) else { return Ok(None) };
-    Ok(Some(Current { number, bundle: Bundle { main, files, reading, retained, kept_defaults, has_private_files } }))
+    Ok(Some(Current {
+        number,
+        bundle: Bundle { main, files, copies, reading, retained, kept_defaults, has_private_files },
+    }))
 }
 
 /// The same without the label.
@@ -72,6 +78,7 @@ pub(crate) fn writes(number: u64, bundle: &Bundle) -> Result<Vec<Write>, Failure
         retained: bundle.retained.clone(),
         kept_defaults: bundle.kept_defaults.clone(),
         has_private_files: bundle.has_private_files,
+        copies: bundle.copies.clone(),
     };
     let mut writes = vec![
         Write::Trim { prefix: format!("{PREFIX}/"), keep: 0 },

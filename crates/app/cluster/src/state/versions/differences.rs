@@ -9,10 +9,12 @@ use serde::Serialize;
 
 use super::history::History;
 use super::masking::Masking;
-use crate::file::bundle::NamedFiles;
+use crate::file::listing::Listing;
 
 /// Larger files are only named.
-const BYTES_MAX: usize = 256 << 10;
+const BYTES_MAX: u64 = 256 << 10;
+/// So are all further files when so many bytes have been compared.
+const ALL_BYTES_MAX: u64 = 16 << 20;
 
 /// How one file differs between two versions.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -32,16 +34,33 @@ pub fn between(
     to: u64,
     redactor: Redactor,
 ) -> Result<Vec<FileDifference>, Failure> {
-    let new = history.bundle(to)?.named_files();
-    let old = match from {
-        Some(from) => history.bundle(from)?.named_files(),
-        None => NamedFiles::new(),
-    };
-    let masking = Masking::new([&old, &new], redactor);
+    let new = history.listing(to)?;
+    let old = from.map(|from| history.listing(from)).transpose()?.unwrap_or_default();
+    let masking = Masking::new([&old.whole, &new.whole], redactor);
+    let stored = history.content();
 
-    let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    let changed = names.into_iter().filter(|name| old.get(*name) != new.get(*name));
-    let files = changed.map(|name| compare(name, old.get(name), new.get(name), &masking));
+    let mut compared_bytes = 0;
+    let mut text = |listing: &Listing, name: &str| {
+        let size = listing.contents.get(name).map_or(0, |content| content.size);
+        if size > BYTES_MAX {
+            return Err("too large");
+        }
+        compared_bytes += size;
+        if compared_bytes > ALL_BYTES_MAX {
+            return Err("too many changes");
+        }
+        match listing.bytes(name, &stored) {
+            Some(Ok(bytes)) => masking.text(name, &bytes),
+            Some(Err(_)) => Err("its copy in the state cannot be read"),
+            None => Ok(String::new()),
+        }
+    };
+    let names: BTreeSet<&String> = old.contents.keys().chain(new.contents.keys()).collect();
+    let changed = names.into_iter().filter(|name| old.contents.get(*name) != new.contents.get(*name));
+    let files = changed.map(|name| {
+        let diff = text(&old, name).and_then(|before| Ok(unified_diff(&before, &text(&new, name)?)));
+        difference(name, &old, &new, diff)
+    });
 
     let secrets = history.version(to)?.secrets.iter().map(|name| FileDifference {
         path: format!("(secret {name})"),
@@ -51,19 +70,14 @@ pub fn between(
     Ok(files.chain(secrets).collect())
 }
 
-fn compare(name: &str, old: Option<&Vec<u8>>, new: Option<&Vec<u8>>, masking: &Masking) -> FileDifference {
+/// The error of `diff` says why the content is not shown.
+fn difference(name: &str, old: &Listing, new: &Listing, diff: Result<String, &str>) -> FileDifference {
+    let (old, new) = (old.contents.get(name), new.contents.get(name));
     let verb = match (old, new) {
         (None, _) => "new",
         (_, None) => "removed",
         _ => "changed",
     };
-    let text = |content: Option<&Vec<u8>>| match content {
-        Some(content) if content.len() > BYTES_MAX => Err("too large"),
-        Some(content) => masking.text(name, content),
-        None => Ok(String::new()),
-    };
-
-    let diff = text(old).and_then(|old| Ok(unified_diff(&old, &text(new)?)));
     let summary = match &diff {
         Ok(diff) if diff.is_empty() && old.and(new).is_some() => {
             "changed in hidden values, comments or layout".to_owned()

@@ -1,15 +1,23 @@
 //! Reads and writes the versions of a cluster in the store.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cloudinit::content::Content;
+use muster_engine::ContentStore;
+use muster_engine::compile::files::{Root, Scan};
 use muster_engine::compile::{Compiled, Retained};
 use muster_store::{ClusterRecord, Documents, Write};
 use muster_types::ClusterName;
+use serde::Deserialize;
 
 use super::current;
 use super::index::{Index, Version};
 use crate::context::Context;
 use crate::file::bundle::Bundle;
+use crate::file::listing::Listing;
 
 pub(crate) const PREFIX: &str = "versions";
 const INDEX: &str = "versions/index";
@@ -19,6 +27,13 @@ pub struct History {
     pub index: Index,
     cluster: ClusterName,
     documents: Documents,
+}
+
+/// The part of a stored bundle that names content.
+#[derive(Deserialize)]
+struct Copies {
+    #[serde(default)]
+    copies: BTreeMap<String, Scan>,
 }
 
 impl History {
@@ -41,6 +56,20 @@ impl History {
         self.documents.json(&name_of(number))?.ok_or_else(|| self.missing(number))
     }
 
+    pub(crate) fn content(&self) -> ContentStore {
+        ContentStore::of(&self.documents)
+    }
+
+    pub(super) fn listing(&self, number: u64) -> Result<Listing, Failure> {
+        Ok(self.bundle(number)?.listing(&self.content())?)
+    }
+
+    /// The files and trees that a version names by hash.
+    pub(crate) fn roots(&self, number: u64) -> Result<BTreeSet<Root>, Failure> {
+        let Copies { copies } = self.documents.json(&name_of(number))?.ok_or_else(|| self.missing(number))?;
+        Ok(copies.values().map(|scan| scan.root).collect())
+    }
+
     /// Needs no file outside the store.
     pub fn compile(&self, number: u64, record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
         self.compile_with(number, self.bundle(number)?.retained, record, context)
@@ -58,18 +87,28 @@ impl History {
         let folder = context.paths.cluster(&record.name);
         muster_stdx::create_private_dir(&folder)?;
         let root = tempfile::Builder::new().prefix(&format!("version-{number}-")).tempdir_in(folder)?;
-        bundle.unpack(root.path())?;
+        bundle.unpack(root.path(), Some(&self.cluster))?;
 
         let mut compiled = bundle.compile(root.path(), record, context)?;
         compiled.version = Some(number);
         Ok(compiled)
     }
 
-    /// Stores the files of the version that `change` leaves as the latest, in one commit with the list.
+    /// Stores the files of the version that `change` leaves as the latest, in one commit with the list. Its
+    /// content must have been stored.
     pub(super) fn add(&self, bundle: &Bundle, change: impl Fn(&mut Index)) -> Result<(), Failure> {
         self.documents.update(INDEX, |found| {
             let mut index: Index = found.map(|found| self.documents.parse(&found)).transpose()?.unwrap_or_default();
+            let former = index.latest_number();
             change(&mut index);
+            if let [.., before, latest] = &mut index.versions[..]
+                && latest.number != former
+            {
+                before.replaced_bytes = self.replaced_bytes(before.number, bundle);
+            }
+            if let Some(latest) = index.versions.last_mut() {
+                latest.bytes = bundle.bytes();
+            }
 
             let mut writes = vec![Write::json(name_of(index.latest_number()), bundle)?];
             if !index.keeps_former() {
@@ -81,12 +120,33 @@ impl History {
         })
     }
 
+    /// The figure only decides how long the version is kept, so a damaged version must not stop the next one.
+    fn replaced_bytes(&self, number: u64, next: &Bundle) -> u64 {
+        let store = self.content();
+        let contents = |roots: &BTreeSet<Root>| -> io::Result<BTreeSet<Content>> {
+            let lists = roots.iter().map(|root| root.contents(&store)).collect::<io::Result<Vec<_>>>()?;
+            Ok(lists.into_iter().flatten().collect())
+        };
+        let count = || -> Result<u64, Failure> {
+            let new = next.roots();
+            let replaced = &self.roots(number)? - &new;
+            if replaced.is_empty() {
+                return Ok(0);
+            }
+            Ok(contents(&replaced)?.difference(&contents(&new)?).map(|content| content.size).sum())
+        };
+        count().unwrap_or_else(|failure| {
+            tracing::warn!(error = failure.message(), "cannot measure the content of version {number}");
+            0
+        })
+    }
+
     /// Stores files as a new version that all nodes have, and of whose run nothing is known.
     pub(crate) fn add_without_author(&self, bundle: &Bundle) -> Result<(), Failure> {
+        let digest = bundle.digest(&self.content())?;
         self.add(bundle, |index| {
             let (number, base) = (index.latest_number() + 1, index.current);
-            let (digest, bytes) = (bundle.digest(), bundle.bytes());
-            index.versions.push(Version { number, base, digest, bytes, ..Version::default() });
+            index.versions.push(Version { number, base, digest: digest.clone(), ..Version::default() });
             index.current = number;
             index.nodes.clear();
         })

@@ -8,8 +8,10 @@ use muster_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const VERSIONS_MAX: usize = 50;
-/// The limit for the files of all versions of a cluster.
+/// The limit for the files that the versions of a cluster have whole.
 const BYTES_MAX: usize = 32 << 20;
+/// The limit for the copied content that only former versions need.
+const REPLACED_BYTES_MAX: u64 = 1 << 30;
 const CHECKOUTS_MAX: usize = 16;
 
 /// The stored list.
@@ -51,6 +53,9 @@ pub struct Version {
     pub(super) irreversible: BTreeMap<NodeName, String>,
     pub(crate) digest: String,
     pub(super) bytes: usize,
+    /// The size of its copied content that the next version no longer has.
+    #[serde(default)]
+    pub(super) replaced_bytes: u64,
     /// The places from which it was applied.
     pub(crate) checkouts: Vec<String>,
 }
@@ -162,7 +167,7 @@ impl Index {
         let secrets = self.versions.iter().flat_map(|version| &version.secrets);
         needed.extend(secrets.filter_map(|name| Some(self.changes_of_secret(name).next()?.number)));
         let mut dropped = Vec::new();
-        while self.versions.len() > VERSIONS_MAX || self.versions.iter().map(|it| it.bytes).sum::<usize>() > BYTES_MAX {
+        while self.is_too_large(&needed) {
             let Some(at) = self.versions.iter().position(|version| !needed.contains(&version.number)) else { break };
             let version = self.versions.remove(at);
             // A rollback to an older version still passes its steps. The latest one stays, so there is a next one.
@@ -172,6 +177,14 @@ impl Index {
             dropped.push(version.number);
         }
         dropped
+    }
+
+    /// The content of the needed versions does not count, or one large file would displace all others.
+    fn is_too_large(&self, needed: &[u64]) -> bool {
+        let others = self.versions.iter().filter(|version| !needed.contains(&version.number));
+        self.versions.len() > VERSIONS_MAX
+            || self.versions.iter().map(|version| version.bytes).sum::<usize>() > BYTES_MAX
+            || others.map(|version| version.replaced_bytes).sum::<u64>() > REPLACED_BYTES_MAX
     }
 }
 
@@ -244,6 +257,20 @@ mod tests {
             index.versions.last_mut().unwrap().program = Some(program.to_owned());
             assert_eq!(index.program(), Some(counted), "{result:?}");
         }
+    }
+
+    #[test]
+    fn only_content_that_former_versions_need_counts_for_the_limit() {
+        let mut index = Index::default();
+        for _ in 0..5 {
+            add(&mut index, Succeeded, None);
+        }
+        index.versions[3].replaced_bytes = 2 * REPLACED_BYTES_MAX;
+        assert!(index.trim().is_empty());
+
+        index.versions[1].replaced_bytes = REPLACED_BYTES_MAX;
+        index.versions[2].replaced_bytes = 1;
+        assert_eq!(index.trim(), [1, 2]);
     }
 
     #[test]

@@ -45,7 +45,8 @@ impl Masking {
 
     /// The text that may be shown, or why there is none. YAML is written anew, without its comments.
     pub(super) fn text(&self, name: &str, content: &[u8]) -> Result<String, &'static str> {
-        if self.private_sources.contains(file_name(name)) {
+        // The source may be a folder.
+        if name.split('/').any(|part| self.private_sources.contains(part)) {
             return Err("not readable by all users");
         }
         if let Some(mut tree) = parse_yaml(name, content) {
@@ -143,7 +144,7 @@ fn has_extension(name: &str, extensions: &[&str]) -> bool {
 }
 
 fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
+    path.trim_end_matches('/').rsplit('/').next().unwrap_or(path)
 }
 
 #[cfg(test)]

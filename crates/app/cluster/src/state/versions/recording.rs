@@ -263,7 +263,7 @@ impl Target {
             },
             None => Bundle::collect(compiled, context)?,
         };
-        let digest = bundle.digest();
+        let digest = bundle.digest(&*compiled.content_source())?;
         let secrets: Vec<String> = secrets::changed_for_nodes(compiled, context)?.into_keys().collect();
         let is_new = !index.is_latest(&digest, &secrets);
 
@@ -274,7 +274,6 @@ impl Target {
             base: index.current,
             secrets,
             digest,
-            bytes: bundle.bytes(),
             ..Version::default()
         };
         if let Some(number) = compiled.version {
@@ -293,7 +292,7 @@ impl Target {
         let has_commit = |version: &Version| !origin::lacks_commit(file, version.commit.as_deref(), context);
         let returning =
             if self.version.secrets.is_empty() { BTreeMap::new() } else { secrets::returning(compiled, context)? };
-        let mut undone = undo::find(history, &self.version, &self.bundle, has_commit)?;
+        let mut undone = undo::find(history, &self.version, (&self.bundle, &*compiled.content_source()), has_commit)?;
         undo::add_for_secrets(&mut undone, &history.index, &self.version, &returning);
         Ok(undone)
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
 use muster_doc::{Node, Tree};
+use muster_engine::compile::files::{ContentSource, READ_BYTES_MAX};
 use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,9 +15,12 @@ use super::index::{Index, Version};
 use super::masking::parse_yaml;
 use crate::context::Context;
 use crate::file::bundle::{Bundle, NamedFiles};
+use crate::file::listing::Listing;
 
 /// A message names only the newest of the undone versions.
 const NAMED_MAX: usize = 3;
+/// So many bytes of copied files are read for one comparison. Further files are compared by their hashes.
+const COPIED_BYTES_MAX: u64 = 8 << 20;
 
 /// A version of another author whose changes a plan takes back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -70,7 +74,7 @@ impl Undone {
 pub(super) fn find(
     history: &History,
     new: &Version,
-    bundle: &Bundle,
+    (bundle, source): (&Bundle, &dyn ContentSource),
     has_commit: impl Fn(&Version) -> bool,
 ) -> Result<Vec<Undone>, Failure> {
     let ancestry: Vec<&Version> = history.index.ancestry().collect();
@@ -84,14 +88,18 @@ pub(super) fn find(
     let mut undone = ancestry[..newer].to_vec();
     undone.retain(|version| version.author != new.author && history.index.get(version.base).is_some());
     if same_content.is_none() && !undone.is_empty() {
-        let of = |number| history.bundle(number).map(|bundle| settings(&bundle.named_files()));
-        let current = of(ancestry[0].number)?;
-        let wanted = settings(&bundle.named_files());
+        let stored = history.content();
+        let newest = history.listing(ancestry[0].number)?;
+        let own = bundle.listing(source)?;
 
         // A checkout that lacks one version also lacks the later ones, even if they have changed the same value again.
         let mut lacks_earlier = false;
         for version in std::mem::take(&mut undone).into_iter().rev() {
-            let change = Change::new(&of(version.base)?, &of(version.number)?, &current);
+            let (base, changed) = (history.listing(version.base)?, history.listing(version.number)?);
+            let listings: [(&Listing, &dyn ContentSource); 4] =
+                [(&base, &stored), (&changed, &stored), (&newest, &stored), (&own, source)];
+            let [before, after, current, wanted] = differing_files(listings).each_ref().map(settings);
+            let change = Change::new(&before, &after, &current);
             if change.is_undone_by(&wanted, &current) || (lacks_earlier && !change.added.is_subset(&wanted)) {
                 undone.insert(0, version);
                 lacks_earlier = true;
@@ -152,6 +160,36 @@ fn count_by_place<'a>(settings: impl Iterator<Item = &'a Setting>) -> BTreeMap<H
         *counts.entry(setting.place).or_default() += 1;
     }
     counts
+}
+
+/// The files that are not the same in all listings. A file that is too large or not at hand has its hash as its only line.
+fn differing_files(listings: [(&Listing, &dyn ContentSource); 4]) -> [NamedFiles; 4] {
+    let names: BTreeSet<&String> = listings.iter().flat_map(|(listing, _)| listing.contents.keys()).collect();
+    let mut all: [NamedFiles; 4] = Default::default();
+    let mut copied_bytes = 0;
+    for name in names {
+        let contents = listings.map(|(listing, _)| listing.contents.get(name));
+        if contents.iter().all(|content| *content == contents[0]) {
+            continue;
+        }
+        let size = contents.iter().flatten().map(|content| content.size).max().unwrap_or(0);
+        let is_copied = listings
+            .iter()
+            .any(|(listing, _)| listing.contents.contains_key(name) && !listing.whole.contains_key(name));
+        let is_read = !is_copied || size <= READ_BYTES_MAX && copied_bytes + size <= COPIED_BYTES_MAX;
+        copied_bytes += if is_copied && is_read { size } else { 0 };
+
+        let read = || -> Option<Vec<Option<Vec<u8>>>> {
+            listings.iter().map(|(listing, source)| listing.bytes(name, *source).transpose().ok()).collect()
+        };
+        let hashes = || -> Vec<Option<Vec<u8>>> {
+            contents.iter().map(|content| content.map(|content| content.hash.to_string().into_bytes())).collect()
+        };
+        for (files, bytes) in all.iter_mut().zip(is_read.then(read).flatten().unwrap_or_else(hashes)) {
+            files.extend(bytes.map(|bytes| (name.clone(), bytes)));
+        }
+    }
+    all
 }
 
 fn settings(files: &NamedFiles) -> Settings {

@@ -1,21 +1,22 @@
 //! Finds contents of files that cannot be meant as they are written, unless the entry has `verbatim: true`.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use muster_cloudinit::content::{ContentHash, EntryKind};
 use muster_doc::{Diagnostic, Tree, codes};
+use muster_recipe::CopySource;
 
-use super::{text, value};
-use crate::files::Files;
+use super::{list, text, value};
+use crate::files::{Files, Oddity};
 use crate::from_recipe::pieces::VERBATIM;
 use crate::layers::Folders;
+use crate::render::copies::Placed;
 use crate::render::private_files::is_set;
 
-const ANSIBLE_VAULT: &[u8] = b"$ANSIBLE_VAULT;";
-const GIT_LFS_POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
-const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ksh", "zsh"];
 /// A shell reads the commands in these files and folders, and takes a carriage return for a part of the last word.
 const SHELL_TEXTS: [&str; 3] = ["/etc/cron.d", "/etc/crontab", "/etc/profile.d"];
 
@@ -38,45 +39,78 @@ pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
             format!("to copy that file, write `{{ source: {written} }}` under `files`, or `template` to render it"),
         )
     } else {
-        let (problem, remedy) = mistake(&bytes, file)?;
+        let (problem, remedy) = mistake(Oddity::of(&bytes)?, path, is_executable(file))?;
         (problem.to_owned(), remedy.to_owned())
     };
-    let hint = format!("{remedy}; if the content is meant as it is, add `verbatim: true`");
-    let found = Diagnostic::error(codes::VALUE_NOT_MEANT, format!("`{path}` {problem}"), hint);
     // The span of a template is its whole file.
     let place = if written.contains('\n') { value(file, "path")? } else { content };
-    Some(found.at(place.span, "this file"))
+    Some(objection(path, &problem, &remedy).at(place.span, "this file"))
 }
 
-/// What is wrong with a content, and the remedy.
-fn mistake(content: &[u8], file: &Tree) -> Option<(&'static str, &'static str)> {
-    if content.starts_with(ANSIBLE_VAULT) {
-        let remedy = "make it a secret with `command:ansible-vault view FILE`, and use that as the `content`";
-        Some(("is a file of Ansible's vault, and the nodes would get it encrypted", remedy))
-    } else if content.starts_with(GIT_LFS_POINTER) {
-        Some(("is only a pointer of Git LFS", "fetch the file with `git lfs pull`"))
-    } else if !content.starts_with(b"#!") && muster_types::text::without_mark(content).starts_with(b"#!") {
-        Some(("is a script with a byte order mark, and could not run", "save it as UTF-8 without that mark"))
-    } else if fails_with_crlf(content, file) {
-        Some(("has the line ends of Windows (CRLF), and could not run", "save it with LF, for example by `dos2unix`"))
+/// The same for the files of a copy, by what their scan has found. `part` is its rendered part.
+pub(super) fn check_copy(
+    source: &CopySource,
+    part: &Tree,
+    oddities: &BTreeMap<ContentHash, Oddity>,
+) -> Vec<Diagnostic> {
+    let copy = Placed::of(source, part).filter(|copy| !oddities.is_empty() && !is_set(&copy.entry, VERBATIM));
+    let Some(copy) = copy else { return Vec::new() };
+    let mut files = Vec::new();
+    if let Some(manifest) = source.manifest() {
+        for entry in manifest.entries() {
+            if let EntryKind::File { content, is_program } = entry.kind
+                && let Some(oddity) = oddities.get(&content.hash)
+            {
+                files.push((String::from_utf8_lossy(&copy.absolute(&entry.path)).into_owned(), *oddity, is_program));
+            }
+        }
     } else {
-        None
+        files.extend(oddities.get(&source.content().hash).map(|oddity| (copy.path.clone(), *oddity, false)));
+    }
+
+    // `check` sees those that are in the document.
+    let texts: BTreeSet<&str> = list(part, "write_files").iter().skip(1).map(|file| text(file, "path")).collect();
+    files.retain(|(path, ..)| !texts.contains(path.as_str()));
+    let found = files.into_iter().filter_map(|(path, oddity, is_program)| {
+        let runs = if copy.setting("permissions").is_some() { is_executable(&copy.entry) } else { is_program };
+        let (problem, remedy) = mistake(oddity, &path, runs)?;
+        Some(objection(&path, problem, remedy).at(copy.entry.span, "this entry"))
+    });
+    found.collect()
+}
+
+fn objection(path: &str, problem: &str, remedy: &str) -> Diagnostic {
+    let hint = format!("{remedy}; if the content is meant as it is, add `verbatim: true`");
+    Diagnostic::error(codes::VALUE_NOT_MEANT, format!("`{path}` {problem}"), hint)
+}
+
+/// What is wrong with a file, and the remedy.
+fn mistake(oddity: Oddity, path: &str, is_executable: bool) -> Option<(&'static str, &'static str)> {
+    const CRLF: (&str, &str) =
+        ("has the line ends of Windows (CRLF), and could not run", "save it with LF, for example by `dos2unix`");
+    match oddity {
+        Oddity::AnsibleVault => {
+            let remedy = "make it a secret with `command:ansible-vault view FILE`, and use that as the `content`";
+            Some(("is a file of Ansible's vault, and the nodes would get it encrypted", remedy))
+        }
+        Oddity::GitLfsPointer => Some(("is only a pointer of Git LFS", "fetch the file with `git lfs pull`")),
+        Oddity::MarkedScript => {
+            Some(("is a script with a byte order mark, and could not run", "save it as UTF-8 without that mark"))
+        }
+        Oddity::CrlfShellScript => Some(CRLF),
+        // Other interpreters accept such line ends, unless the kernel has to read the first line.
+        Oddity::CrlfScript => is_executable.then_some(CRLF),
+        Oddity::CrlfText => {
+            let path = Path::new(path);
+            let is_for_shell = path.extension().is_some_and(|ending| ending == "sh")
+                || SHELL_TEXTS.iter().any(|place| path.starts_with(place));
+            is_for_shell.then_some(CRLF)
+        }
     }
 }
 
-/// Other interpreters accept such line ends, unless the kernel has to read the first line.
-fn fails_with_crlf(content: &[u8], file: &Tree) -> bool {
-    let first_line = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    if !first_line.ends_with(b"\r") {
-        return false;
-    }
-    let path = Path::new(text(file, "path"));
-    let Some(interpreter) = first_line.strip_prefix(b"#!") else {
-        return path.extension().is_some_and(|ending| ending == "sh")
-            || SHELL_TEXTS.iter().any(|place| path.starts_with(place));
-    };
-    let mode = u32::from_str_radix(text(file, "permissions").trim_start_matches("0o"), 8).unwrap_or_default();
-    mode & 0o111 != 0 || String::from_utf8_lossy(interpreter).split(['/', ' ', '\r']).any(|word| SHELLS.contains(&word))
+fn is_executable(file: &Tree) -> bool {
+    u32::from_str_radix(text(file, "permissions").trim_start_matches("0o"), 8).is_ok_and(|mode| mode & 0o111 != 0)
 }
 
 /// An absolute path may well be meant for the node, unless it names a file beside the cluster file, or one like `target`.

@@ -7,7 +7,7 @@ mod accounts;
 mod contents;
 mod exposed_secrets;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use muster_doc::template::Value;
@@ -99,6 +99,7 @@ impl Compiled {
             found.extend(accounts::check(&node.config));
             found.extend(self.check_contents(&node.config));
         }
+        let oddities: BTreeMap<_, _> = self.copies.values().flat_map(|scan| scan.oddities.clone()).collect();
         for part in group.parts(group.index_of(name)) {
             let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view));
             let (trees, uses_secrets) =
@@ -110,6 +111,7 @@ impl Compiled {
                     found.extend(accounts::check(&tree));
                 }
                 found.extend(self.check_contents(&tree));
+                found.extend(part.copy.iter().flat_map(|source| contents::check_copy(source, &tree, &oddities)));
             }
         }
         found.into_iter().map(Objection::from).chain(exposed.objections()).collect()

@@ -1,19 +1,33 @@
 //! Defines how the compiler gets the files that a cluster file refers to. The compiler opens nothing itself.
 
-use std::collections::BTreeMap;
+mod content;
+mod oddity;
+mod scan;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
 
+use muster_cloudinit::content::Content;
 use muster_inventory::{Host, Surroundings};
 use muster_types::text::NotText;
 
+pub use self::content::{ContentSource, Verified};
+pub use self::oddity::Oddity;
+pub use self::scan::{Inline, Root, Scan, ScanFault, TREE_BYTES_MAX, TREE_DEPTH_MAX, Unscanned};
+
 /// The largest file that is read into memory.
 pub const READ_BYTES_MAX: u64 = 4 << 20;
+/// The most files and folders in the folder of a recipe.
+pub const RECIPE_ENTRIES_MAX: usize = 10_000;
+/// The most levels of folders in a recipe, and in a tree with a step for each file.
+pub const FOLDER_DEPTH_MAX: usize = 16;
 
-/// The files that one cluster file may refer to. A file that it may not refer to is missing.
-pub trait Files: fmt::Debug + Send + Sync {
+/// The files that one cluster file may refer to. A file that it may not refer to is missing. As a source of content, it has
+/// what it has scanned.
+pub trait Files: ContentSource + fmt::Debug {
     fn origin(&self) -> FilesOrigin;
 
     /// Reads a file of at most `READ_BYTES_MAX`, and keeps it for `read_so_far`.
@@ -21,6 +35,16 @@ pub trait Files: fmt::Debug + Send + Sync {
 
     /// All files as they were read, so that the cluster file can be read in the same way on another machine.
     fn read_so_far(&self) -> BTreeMap<PathBuf, Vec<u8>>;
+
+    /// Hashes a tree or a file without keeping its bytes. `None` for a file that belongs into the document, and for a path
+    /// about which `read` has an error.
+    fn scan(&self, path: &Path, inline: Inline) -> Result<Option<Scan>, Unscanned>;
+
+    /// What `scan` has returned, by the same kind of paths as `read_so_far`.
+    fn scanned_so_far(&self) -> BTreeMap<PathBuf, Scan>;
+
+    /// The scanned files whose bytes were needed all the same.
+    fn opened_so_far(&self) -> BTreeSet<Content>;
 
     /// The names in a folder; `None` if the path is not a folder.
     fn list(&self, path: &Path) -> Option<Result<Vec<String>, Unlisted>>;
@@ -87,4 +111,13 @@ pub enum Unlisted {
     Name(OsString),
     #[error("{0}")]
     Io(io::ErrorKind),
+}
+
+impl Unreadable {
+    pub fn of(error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::NotFound => Self::Missing,
+            kind => Self::Io(kind),
+        }
+    }
 }
