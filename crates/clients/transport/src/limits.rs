@@ -12,7 +12,7 @@ pub struct Limits {
     pub silence: Duration,
     /// One line of a stream.
     pub line_bytes: usize,
-    /// A complete response that is not a stream.
+    /// A complete response that is not a stream, such as the status of a node with the most steps.
     pub reply_bytes: usize,
 }
 
@@ -24,7 +24,7 @@ impl Default for Limits {
             answer: Duration::from_secs(20),
             silence: Duration::from_secs(45),
             line_bytes: 1024 * 1024,
-            reply_bytes: 4 * 1024 * 1024,
+            reply_bytes: 32 * 1024 * 1024,
         }
     }
 }
