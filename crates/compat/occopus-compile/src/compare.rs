@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use muster_api::{Check, CheckKind, NodeFacts};
-use muster_doc::{Node, SourceMap, Tree, parse};
+use muster_cloudinit::Document;
+use muster_doc::{Node, Tree};
 use muster_engine::compile::{Compiled, DesiredNode, ExternalChecks, Member, Members, RenderFault, Rendered};
 use muster_types::{GroupName, NodeName};
 
@@ -122,8 +123,8 @@ fn rendered(one: Result<Rendered, RenderFault>, other: Result<Rendered, RenderFa
         .or_else(|| (outside(&one) != outside(&other)).then(|| "the external checks".to_owned()))
 }
 
-fn read(document: &str) -> Option<Tree> {
-    let mut tree = parse(&mut SourceMap::default(), "document", document).0?;
+fn read(document: &Document) -> Option<Tree> {
+    let mut tree = document.tree()?;
     without_mark(&mut tree);
     Some(tree)
 }

@@ -11,7 +11,7 @@
 //! A document with `prune` may lack commands that have run, and treats those with an `undo` like those with `rerun`.
 //! On an existing host, all commands are treated in that way once the user has agreed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::document::CloudConfig;
 use crate::{Class, Section, Step, StepId, StepKind};
@@ -49,7 +49,7 @@ pub fn diff(old: &CloudConfig, new: &CloudConfig) -> Change {
     let before: BTreeMap<&StepId, &Step> = old.steps.iter().map(|step| (&step.id, step)).collect();
     let is_new = |step: &Step| match wanted.get(&step.id) {
         Some(wanted) => *wanted,
-        None => before.get(&step.id).is_none_or(|old| old.hash != step.hash),
+        None => before.get(&step.id).is_none_or(|old| !step.is_same_as(old)),
     };
     let steps: Vec<StepId> = new.steps.iter().filter(|step| is_new(step)).map(|step| step.id.clone()).collect();
     if steps.is_empty() { Change::None } else { Change::Converge(steps) }
@@ -111,11 +111,15 @@ pub fn align(
         gone[*index] = false;
     }
     let order: Vec<Option<usize>> = kept.clone();
+    let mut unmatched: BTreeMap<&str, VecDeque<usize>> = BTreeMap::new();
+    for (index, mark) in old.0.iter().enumerate().filter(|(index, _)| gone[*index]) {
+        unmatched.entry(&mark.hash).or_default().push_back(index);
+    }
     // A `rerun` command may stand anywhere: one that was only moved does not run again.
     for (mark, kept) in
         new.0.iter().zip(&mut kept).filter(|(mark, kept)| (mark.rerun || document.edits_in_place) && kept.is_none())
     {
-        if let Some(index) = (0..old.0.len()).find(|&index| gone[index] && old.0[index].hash == mark.hash) {
+        if let Some(index) = unmatched.get_mut(mark.hash.as_str()).and_then(VecDeque::pop_front) {
             gone[index] = false;
             *kept = Some(index);
         }
@@ -134,6 +138,8 @@ fn misfits(
     prunes: bool,
 ) -> Vec<MisplacedCommand> {
     let mut found = Vec::new();
+    let running: BTreeSet<&String> =
+        new.0.iter().zip(kept).filter(|(_, kept)| kept.is_none()).map(|(mark, _)| &mark.hash).collect();
     let (mut old_start, mut new_start) = (0, 0);
     for place in 0..=new.0.len() {
         let at = match order.get(place) {
@@ -145,8 +151,7 @@ fn misfits(
             (old_start..at.unwrap_or(old.0.len())).filter(|&i| gone[i] && !old.0[i].rerun).map(|i| &old.0[i]).collect();
         let added: Vec<&Mark> = (new_start..place).filter(|&i| kept[i].is_none()).map(|i| &new.0[i]).collect();
         // A command that was only moved would run twice.
-        let is_moved =
-            |gone: &&Mark| new.0.iter().zip(kept).any(|(mark, kept)| kept.is_none() && mark.hash == gone.hash);
+        let is_moved = |gone: &&Mark| running.contains(&gone.hash);
         let only_removes = added.iter().all(|mark| mark.rerun) && !removed.iter().any(is_moved);
         if !(prunes && only_removes) {
             judge(&removed, &added, at.is_none(), &mut found);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_doc::{SourceMap, Tree};
+use muster_doc::Tree;
 use muster_types::{GroupName, NodeName, VolumeIdentity};
 
 use crate::Definition;
@@ -15,17 +15,16 @@ const MOUNT_OPTIONS: &str = "hard,nofail,_netdev,x-systemd.automount";
 /// Starts the first line of the exports of a volume.
 const HEAD: &str = "# The volume ";
 
-/// The volumes that a node had when it got this configuration.
-pub fn configured(document: &str, node: &NodeName) -> BTreeMap<String, VolumeIdentity> {
-    let tree = document.contains(HEAD).then(|| muster_doc::parse(&mut SourceMap::default(), "", document).0).flatten();
-    let files = tree.as_ref().and_then(|tree| tree.get("write_files")?.as_seq()).unwrap_or_default();
-    let volume = |file: &Tree| {
-        let words: Vec<&str> = file.get("content")?.as_str()?.strip_prefix(HEAD)?.lines().next()?.split(' ').collect();
+/// The volumes that a node had when it got a configuration with these contents of files.
+pub fn configured<'a>(files: impl Iterator<Item = &'a [u8]>, node: &NodeName) -> BTreeMap<String, VolumeIdentity> {
+    let volume = |content: &[u8]| {
+        let text = str::from_utf8(content.strip_prefix(HEAD.as_bytes())?).ok()?;
+        let words: Vec<&str> = text.lines().next()?.split(' ').collect();
         let [name, "of", owner, "at", _, ref rest @ ..] = words[..] else { return None };
         let used_paths = rest.iter().filter(|word| word.starts_with('/')).map(|path| (*path).to_owned()).collect();
         (owner == node.as_str()).then(|| (name.to_owned(), VolumeIdentity { used_paths, ..VolumeIdentity::default() }))
     };
-    files.iter().filter_map(volume).collect()
+    files.filter_map(volume).collect()
 }
 
 pub(crate) fn exports_file(volume: &str) -> String {

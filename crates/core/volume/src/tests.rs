@@ -247,8 +247,8 @@ fn a_disk_is_blank_only_if_the_node_says_so() {
 
 #[test]
 fn a_configuration_of_version_0_2_names_the_volumes_and_their_disks() {
-    let document = "write_files:\n- content: |\n    # The volume scans of store-1 at /scans, 400 MiB /dev/sdb\n    /scans 192.0.2.1(rw)\n";
-    let of = |node: &str| configured(document, &node.parse().unwrap());
+    let exports = "# The volume scans of store-1 at /scans, 400 MiB /dev/sdb\n/scans 192.0.2.1(rw)\n";
+    let of = |node: &str| configured(std::iter::once(exports.as_bytes()), &node.parse().unwrap());
     assert_eq!(of("store-1")["scans"].used_paths, ["/dev/sdb".to_owned()].into());
     assert!(of("store-2").is_empty());
 }

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use muster_api::{Check, CheckKind, GossipConfig};
+use muster_cloudinit::Document;
 use muster_engine::DesiredState;
 use muster_engine::compile::{DesiredNode, Hook, HookKind, Members, RenderFault, Rendered};
 use muster_provider::{Size, Tags};
 use muster_spec::OnFailure;
 use muster_types::{ClusterName, GroupName, NodeName};
-use sha2::{Digest as _, Sha256};
 
 /// Whose addresses the nodes of a group are told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -208,13 +208,8 @@ impl DesiredState for TestDesiredState {
         let document = format!(
             "#cloud-config\nwrite_files:\n- path: /etc/motd\n  content: \"{motd} {node}:{reported}\"\nruncmd:\n- {command}\n{service}"
         );
-        let mut hash = String::new();
-        for byte in Sha256::digest(&document) {
-            write!(hash, "{byte:02x}").unwrap();
-        }
         Ok(Rendered {
-            document,
-            hash,
+            document: Document::parse(&document).map_err(RenderFault::Bad)?,
             checks: group.checks.clone(),
             outside: None,
             user_data: None,

@@ -111,8 +111,8 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     if !context.printer.is_text() {
         let nodes = documents.iter().map(|(name, rendered)| RenderedNode {
             name,
-            hash: &rendered.hash,
-            document: &rendered.document,
+            hash: rendered.document.hash(),
+            document: rendered.document.text(),
             user_data: rendered.user_data.as_deref(),
         });
         context.printer.json(&RenderResult { version: VERSION, nodes: nodes.collect() })?;
@@ -122,7 +122,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         if documents.len() > 1 {
             context.printer.line(&format!("--- # {name}"));
         }
-        context.printer.data(rendered.user_data.as_ref().unwrap_or(&rendered.document));
+        context.printer.data(rendered.user_data.as_deref().unwrap_or(rendered.document.text()));
     }
     Ok(ExitStatus::DONE)
 }

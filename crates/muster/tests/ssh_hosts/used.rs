@@ -53,6 +53,29 @@ fn only_what_the_plan_shows_is_changed_and_all_of_it_is_undone() {
 }
 
 #[test]
+fn the_first_plan_names_what_the_host_lacks_and_what_it_loses() {
+    let lab = Lab::new(1);
+    lab.hosts.run("a1", "echo theirs >/etc/app.conf; echo same >/etc/same");
+    lab.describe(
+        r#"hosts: [a1], files: { /etc/app.conf: ours, /etc/same: "same\n", /etc/new: ours },
+           cloud_init: { packages: [bash, no-such-package], users: [plain, { name: anna, sudo: ALL=(ALL) ALL }] }"#,
+    );
+    let plan = lab.muster("plan").success();
+    let expected = [
+        "installs Muster's agent",
+        "adds user anna, with sudo",
+        "takes over user plain",
+        "replaces /etc/app.conf",
+        "takes over /etc/same",
+        "writes /etc/new",
+        "installs no-such-package\n",
+    ];
+    assert_says(&plan, &expected);
+    assert!(!plan.says("not checked on"), "{plan}");
+    assert_eq!(lab.hosts.run("a1", "cat /etc/app.conf; ls -d /var/lib/muster* 2>/dev/null; true"), "theirs\n");
+}
+
+#[test]
 fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     let lab = Lab::new(1);
     let refused = |config: &str, planned: &str, error: &str| {
@@ -63,12 +86,12 @@ fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     lab.describe(
         "hosts: [a1], files: { /etc/first: x }, cloud_init: { mounts: [[memory, /data/, tmpfs], [x, /nfs, tmpfs]] }",
     );
-    assert_says(&lab.muster("plan --diff").success(), &["in use for /var/disk: the mount is refused"]);
+    assert_says(&lab.muster("plan --diff").success(), &["refused: mounts[", "/data is in use for /var/disk"]);
     assert_says(&lab.muster("up").exits(64), &["/data is in use for /var/disk", "/nfs is in use for server"]);
     lab.hosts.run("a1", "test ! -e /etc/first -a ! -e /var/lib/muster-host");
 
     lab.describe("hosts: [a1], cloud_init: { users: [{ name: asked, uid: 7 }] }");
-    assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the id of asked changes"]);
+    assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the user `asked` has the id"]);
     lab.hosts.run("a1", "test ! -e /var/lib/muster-host");
     // The line of a mount that has failed is the cluster's own.
     lab.describe("hosts: [a1], cloud_init: { mounts: [[mistyped, /mnt, no-such-type, defaults]] }");
@@ -105,7 +128,7 @@ fn mounts_keep_their_files_and_the_options_that_the_file_omits() {
     };
     let before = theirs();
     describe("tmpfs, size=1m");
-    assert_says(&lab.muster("up --yes").exits(64), &["/srv/link would hide files such as /srv/real/hidden"]);
+    assert_says(&lab.muster("up --yes").exits(1), &["/srv/link would hide files such as /srv/real/hidden"]);
     on_host("test ! -e /var/lib/muster-host && mv /srv/real/hidden /srv");
     let plan = lab.muster("plan --diff").success();
     let mut differences = plan.stdout.lines().filter(|line| line.contains(" on web-1: "));

@@ -9,6 +9,8 @@ use muster_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::StoredText;
+
 /// Increases with every write of a record; 0 means that the record does not exist yet.
 pub type Revision = u64;
 
@@ -198,7 +200,7 @@ pub struct NodeRecord {
     /// The one-time token, until it has been used.
     pub enrol_token: Option<Redacted<String>>,
     /// The last document that was applied completely, and its SHA-256.
-    pub document: Option<Redacted<String>>,
+    pub document: Option<StoredText>,
     pub document_hash: Option<String>,
     /// What the node last reported about itself.
     #[serde(default)]
@@ -250,7 +252,7 @@ pub struct TrialRecord {
 /// The fields of a node's record before a rollout.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FormerRecord {
-    pub document: Option<Redacted<String>>,
+    pub document: Option<StoredText>,
     pub document_hash: Option<String>,
     pub data: NodeData,
 }

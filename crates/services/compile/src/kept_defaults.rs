@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use muster_backup::KEPT_DEFAULTS_FILE;
+use muster_cloudinit::Document;
 use muster_doc::{Diagnostic, SourceMap, Span, Tree, emit};
 use muster_recipe::Function;
 use muster_spec::{ClusterSpec, GroupSpec};
@@ -160,16 +161,9 @@ pub(crate) fn end_with_version(values: &mut KeptDefaults) {
 }
 
 /// The values that a node's document has stored.
-pub fn kept_in_document(document: &str) -> KeptDefaults {
-    let content = file_in_document(document, KEPT_DEFAULTS_FILE);
-    content.and_then(|content| serde_json::from_str(&content).ok()).unwrap_or_default()
-}
-
-pub(crate) fn file_in_document(document: &str, path: &str) -> Option<String> {
-    muster_cloudinit::parse_document(document).ok()?.steps.into_iter().find_map(|step| {
-        let muster_cloudinit::StepKind::File(file) = step.kind else { return None };
-        (file.path == path).then(|| String::from_utf8_lossy(&file.content).into_owned())
-    })
+pub fn kept_in_document(document: &Document) -> KeptDefaults {
+    let file = document.file(KEPT_DEFAULTS_FILE);
+    file.and_then(|file| serde_json::from_slice(&file.content).ok()).unwrap_or_default()
 }
 
 /// For messages, as in "`slurm/homes: local` and `slurm/production: false`".

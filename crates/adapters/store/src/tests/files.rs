@@ -6,7 +6,6 @@ use std::process::Command;
 
 use muster_stdx::chain;
 use muster_store::{NodeRecord, Store as _, StoreError};
-use muster_types::Redacted;
 use rusqlite::Connection;
 
 use super::{TempStore, cluster, demo, lease, node};
@@ -54,7 +53,7 @@ async fn nothing_of_a_removed_cluster_stays_in_the_files() {
     let (store, _other) = (place.open(), place.open());
     let under = lease(&store).await.generation;
     store.put_cluster(&cluster(), under).await.unwrap();
-    let document = Some(Redacted::new("hunter2 ".repeat(4000)));
+    let document = Some(muster_store::StoredText::new("hunter2 ".repeat(4000)));
     store.put_node(&NodeRecord { document, ..node(1) }, under).await.unwrap();
     // Runs in another process: reading the files here would release SQLite's locks.
     let holds = || {

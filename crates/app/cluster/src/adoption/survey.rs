@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cloudinit::Document;
 use muster_cloudinit::migrations::convert;
-use muster_engine::CLUSTER_TAG;
 use muster_engine::compile::{Compiled, ListedHost};
+use muster_engine::{CLUSTER_TAG, stored};
 use muster_provider::{ClaimedHosts, HostClaim, ProviderError};
-use muster_types::{NodeName, Redacted};
+use muster_store::StoredText;
+use muster_types::NodeName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -37,7 +39,7 @@ pub(super) struct Host {
 /// The first line of a journal.
 #[derive(Deserialize)]
 struct JournalHead {
-    document: Redacted<String>,
+    document: StoredText,
 }
 
 impl Survey {
@@ -56,13 +58,16 @@ impl Survey {
     }
 
     /// The configuration that each node has applied last.
-    pub(super) fn applied(&self) -> Result<BTreeMap<NodeName, Redacted<String>>, Failure> {
+    pub(super) fn applied(&self) -> Result<BTreeMap<NodeName, Document>, Failure> {
         let mut applied = BTreeMap::new();
         for host in &self.claimed {
             let document = host.json::<JournalHead>(JOURNAL)?.map(|head| head.document);
             // The agent may not have converted its journal yet.
-            let document = document.map(|text| convert(text.expose()).map_or(text, |it| Redacted::new(it.document)));
-            applied.extend(host.claim.node.clone().zip(document.filter(|document| !document.expose().is_empty())));
+            let document = document.map(|text| convert(text.expose()).map_or(text, |it| StoredText::new(it.document)));
+            if let Some((node, text)) = host.claim.node.clone().zip(document.filter(|it| !it.expose().is_empty())) {
+                // It may be the only place that has a secret.
+                applied.insert(node, stored::read(&text).ok_or_else(|| host.damaged(JOURNAL))?.clone());
+            }
         }
         Ok(applied)
     }

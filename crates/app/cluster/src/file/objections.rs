@@ -2,8 +2,8 @@
 
 use muster_app::error::Failure;
 use muster_doc::Diagnostic;
+use muster_engine::Prepared;
 use muster_engine::compile::Compiled;
-use muster_engine::{Engine, Prepared};
 use muster_store::ClusterRecord;
 
 use crate::context::Context;
@@ -28,15 +28,10 @@ pub(super) async fn check_if_new(compiled: &Compiled, context: &Context) -> Resu
 }
 
 /// A plan that ends access is not refused, but limited to that.
-pub(crate) async fn check_plan(
-    engine: &Engine,
-    compiled: &Compiled,
-    prepared: &mut Prepared,
-    context: &Context,
-) -> Result<(), Failure> {
+pub(crate) async fn check_plan(compiled: &Compiled, prepared: &mut Prepared, context: &Context) -> Result<(), Failure> {
     let record = record_of(compiled, context).await?;
     let found = find(compiled, record.as_ref(), context);
-    if found.is_empty() || !engine.limit_to_revocations(compiled, prepared, "the file has mistakes") {
+    if found.is_empty() || !prepared.limit_to_revocations("the file has mistakes") {
         return refuse(compiled, found);
     }
     context.reporter.diagnostics(&found, &compiled.sources);

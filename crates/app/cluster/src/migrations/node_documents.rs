@@ -4,8 +4,8 @@
 
 use muster_app::error::Failure;
 use muster_cloudinit::migrations::convert;
+use muster_store::StoredText;
 use muster_store_sql::migrations::StoredCluster;
-use muster_types::Redacted;
 use serde_json::{Map, Value};
 
 use crate::context::Context;
@@ -16,7 +16,7 @@ pub(super) fn convert_scripts(cluster: &mut StoredCluster, context: &Context) ->
         let former = node.trial.as_mut().and_then(|trial| trial.former.as_mut()?.document.as_mut());
         for document in node.document.iter_mut().chain(former) {
             if let Some(conversion) = convert(document.expose()) {
-                *document = Redacted::new(conversion.document);
+                *document = StoredText::new(conversion.document);
             }
         }
     }

@@ -165,7 +165,7 @@ impl Pass<'_> {
         let node = &record.name;
         let Some(approval) = self.backlog.get(node).and_then(|missed| missed.approval.clone()) else { return Ok(()) };
         let mut applied = self.cluster.open_applied().await?;
-        approval.apply_to(&mut applied.compiled);
+        approval.apply_to(&mut applied.compiled)?;
         let policy = Policy { only: Some([node.clone()].into()), spare: true, ..Policy::default() };
         let mut ready = applied.opened.engine(COMMAND, EngineOptions { policy, ..EngineOptions::default() })?;
         if !self.lease(&ready.engine).await? {

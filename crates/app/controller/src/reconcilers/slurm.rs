@@ -10,9 +10,7 @@ use muster_app::error::Failure;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
-use muster_engine::{
-    AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, NodeScript, Overrides, volumes_of,
-};
+use muster_engine::{AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, NodeScript, Overrides};
 use muster_plan::Policy;
 use muster_server::Next;
 use muster_spec::{ClusterSpec, GroupSpec, ScaleBy};
@@ -126,7 +124,7 @@ fn in_store(node: &NodeRecord) -> InStore {
 
 /// Whether it is powered off instead of removed.
 fn is_kept(node: &NodeRecord, spec: &ClusterSpec) -> bool {
-    let holds_data = node.machine.is_some() && (node.keep || !volumes_of(node).is_empty());
+    let holds_data = node.machine.is_some() && muster_engine::holds_data(node);
     holds_data || spec.group(&node.group).is_some_and(has_hosts)
 }
 

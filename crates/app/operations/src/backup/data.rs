@@ -101,7 +101,11 @@ pub async fn perform(selection: &Selection, request: &Request, context: &Context
         Some(expression) => choose(expression, &opened).await?,
         None => opened.nodes().await?,
     };
-    records.retain(|record| record.document.as_ref().is_none_or(|text| text.expose().contains(SETTINGS_FILE)));
+    // A node whose configuration is unknown is asked.
+    records.retain(|record| {
+        let document = record.document.as_ref().and_then(muster_engine::stored::read);
+        document.is_none_or(|document| document.file(SETTINGS_FILE).is_some())
+    });
     let links = opened.links()?;
     let ask = async |record: NodeRecord| {
         let link = record.addresses.first().map(|address| links.node(&record.name, *address))?;

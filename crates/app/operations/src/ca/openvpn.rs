@@ -2,7 +2,7 @@
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_doc::{SourceMap, Tree};
+use muster_engine::stored::{self, Applied};
 use muster_types::Redacted;
 
 /// The file in which the recipe states the settings for clients, and the name of its certificate.
@@ -24,10 +24,18 @@ impl Profile {
             return Err(context.unknown_cluster(&*store, &name).await?);
         }
         let mut other = None;
+        let mut unreadable = None;
         for node in store.nodes(&name).await? {
-            let Some(settings) = node.document.as_ref().and_then(|document| settings(document.expose())) else {
-                continue;
+            let file = match stored::applied(&node) {
+                Applied::Known(document) => document.file(SETTINGS),
+                Applied::Nothing => None,
+                Applied::Unreadable => {
+                    unreadable = Some(node.name.clone());
+                    None
+                }
             };
+            let Some(file) = file else { continue };
+            let settings = Redacted::new(String::from_utf8_lossy(&file.content).into_owned());
             let definitions = context.certificates(&name).of(&node.name)?.map(|it| it.definitions).unwrap_or_default();
             match definitions.into_iter().find(|definition| definition.name == CERTIFICATE) {
                 Some(found) if found.ca == ca => return Ok(Self { file: format!("{name}.ovpn"), settings }),
@@ -38,6 +46,10 @@ impl Profile {
             Some(other) => Failure::usage(
                 format!("the OpenVPN server of {name} trusts the CA `{other}`"),
                 format!("use `muster ca issue {other}`"),
+            ),
+            None if let Some(node) = unreadable => Failure::usage(
+                format!("the recorded configuration of {node} cannot be read"),
+                "run `muster up`, which records it again",
             ),
             None => Failure::usage(
                 format!("{name} has no OpenVPN server"),
@@ -50,14 +62,4 @@ impl Profile {
         let (settings, key) = (self.settings.expose().trim_end(), key.expose());
         format!("{settings}\n<ca>\n{authorities}</ca>\n<cert>\n{certificate}</cert>\n<key>\n{key}</key>\n")
     }
-}
-
-fn settings(document: &str) -> Option<Redacted<String>> {
-    let tree = muster_doc::parse(&mut SourceMap::default(), "configuration", document).0?;
-    let file = tree
-        .get("write_files")?
-        .as_seq()?
-        .iter()
-        .rfind(|file| file.get("path").and_then(Tree::as_str) == Some(SETTINGS))?;
-    Some(Redacted::new(file.get("content")?.as_str()?.to_owned()))
 }

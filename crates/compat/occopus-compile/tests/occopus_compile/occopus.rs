@@ -80,9 +80,9 @@ fn user_data_is_occopus_own() {
         for node in compiled.desired(&BTreeMap::new(), &BTreeMap::new()) {
             let rendered = rendered(&compiled, node.name.as_str());
             let user_data = rendered.user_data.expect("user-data");
-            assert!(rendered.document.starts_with("#cloud-config\n"), "{}", rendered.document);
+            assert!(rendered.document.text().starts_with("#cloud-config\n"), "{}", rendered.document.text());
             if let Some(own) = user_data.strip_prefix("#cloud-config\n") {
-                assert!(rendered.document.ends_with(own), "{}\n{}", rendered.document, user_data);
+                assert!(rendered.document.text().ends_with(own), "{}\n{}", rendered.document.text(), user_data);
             }
         }
     }
@@ -109,7 +109,7 @@ fn definitions_are_looked_for_and_named() {
         compile_for(source, Some("local"), Occopus { definitions, ..Occopus::default() })
     };
     let command = |compiled: &Compiled| {
-        let text = rendered(compiled, "n-1").document;
+        let text = rendered(compiled, "n-1").document.text().to_owned();
         text.lines().last().expect("a line").trim().to_owned()
     };
     let rejected = compile_with(NodeDefinitions::Beside { imported: &[] }).expect_err("no definitions");
@@ -158,12 +158,12 @@ fn infrastructures_of_one_name_live_side_by_side() {
     let plain = compile_as(None, None);
     let id = infra_id(&ClusterName::new("a").unwrap());
     assert_eq!(plain.occopus().expect("an infrastructure").infra_id, id);
-    let text = rendered(&plain, "n-1").document;
+    let text = rendered(&plain, "n-1").document.text().to_owned();
     assert!(text.contains(&format!("a {id} {}", node_id(&id, &name("n-1")))), "{text}");
     let other = ClusterName::new("other").unwrap();
     let named = compile_as(Some(&other), Some("micado_worker_infra"));
     assert_eq!(named.spec.name.value, other);
-    let text = rendered(&named, "n-1").document;
+    let text = rendered(&named, "n-1").document.text().to_owned();
     assert!(
         text.contains(&format!("a micado_worker_infra {}", node_id("micado_worker_infra", &name("n-1")))),
         "{text}"
@@ -191,7 +191,7 @@ fn unsupported_features_are_refused_by_name() {
     let puppet = "    config_management: { type: puppet_solo, manifests: [m, n] }\n    contextualisation: { type: cloudinit, \
                   context_template: { runcmd: ['puppet {{puppet.manifests}}'] } }\n";
     let compiled = taken(one(puppet));
-    assert!(rendered(&compiled, "n-1").document.contains("puppet m n"));
+    assert!(rendered(&compiled, "n-1").document.text().contains("puppet m n"));
 }
 
 #[test]
@@ -206,13 +206,17 @@ fn scripts_are_run_once_and_other_texts_are_put_where_cloud_init_puts_them() {
         Some("#!/bin/sh\necho n > /root/name"),
         "a last line break goes, as Jinja2 has it"
     );
-    assert!(script.document.contains("/var/lib/cloud/instance/scripts/part-001 # "), "{}", script.document);
+    assert!(
+        script.document.text().contains("/var/lib/cloud/instance/scripts/part-001 # "),
+        "{}",
+        script.document.text()
+    );
     let other = rendered(&text("#!/bin/sh\\necho other\\n"), "n-1");
     let command = |document: &str| document.lines().find(|line| line.contains("part-001 #")).map(str::to_owned);
-    assert_ne!(command(&script.document), command(&other.document), "another script is another command");
+    assert_ne!(command(script.document.text()), command(other.document.text()), "another script is another command");
     let plain = text("hello {{name}}");
     assert!(messages(&plain.warnings).contains("neither a cloud-config nor a script"), "{}", messages(&plain.warnings));
-    assert!(rendered(&plain, "n-1").document.contains("hello n"));
+    assert!(rendered(&plain, "n-1").document.text().contains("hello n"));
 }
 
 /// Knows one command.
@@ -242,9 +246,9 @@ fn commands_are_named_before_they_are_run() {
         "{}",
         messages(&compiled.warnings)
     );
-    assert!(rendered(&compiled, "n-1").document.contains("- w <output of id>"), "nothing is run to look at it");
+    assert!(rendered(&compiled, "n-1").document.text().contains("- w <output of id>"), "nothing is run to look at it");
     compiled.set_commands(Arc::new(Whoami));
-    assert!(rendered(&compiled, "n-1").document.contains("- w ann"));
+    assert!(rendered(&compiled, "n-1").document.text().contains("- w ann"));
     let mut compiled = taken(one(&text("false")));
     compiled.set_commands(Arc::new(Whoami));
     let RenderFault::Bad(found) = compiled.render(&name("n-1"), &members(&compiled)).expect_err("it fails") else {
@@ -265,7 +269,7 @@ fn parts_of_user_data_are_done_as_cloud_init_does_them() {
                     Content-Disposition: attachment; filename=zero.sh\\n\\n#!/bin/sh\\n--B\\nContent-Type: text/cloud-boothook\\n\\n\
                     #!/bin/sh\\ntouch /run/hook\\n--B--\\n";
     let text = format!("    contextualisation: {{ type: cloudinit, context_template: \"{template}\" }}\n");
-    let document = rendered(&taken(one(&text)), "n-1").document;
+    let document = rendered(&taken(one(&text)), "n-1").document.text().to_owned();
     let (tree, _) = parse(&mut SourceMap::default(), "document", &document);
     let tree = tree.expect("YAML");
     let items = |key: &str| tree.get(key).and_then(Tree::as_seq).map_or(0, <[Tree]>::len);
@@ -342,7 +346,7 @@ fn several_ways_to_make_a_node_take_turns() {
         "infra_name: a\nuser_id: u\nnodes: [{ name: n, type: t, scaling: { min: 4 }, filter: { regionname: r } }]\n";
     let compiled = taken(small(infra, &definitions));
     let words = (1..=4).map(|index| {
-        let text = rendered(&compiled, &format!("n-{index}")).document;
+        let text = rendered(&compiled, &format!("n-{index}")).document.text().to_owned();
         text.lines().last().expect("a line").trim().to_owned()
     });
     assert_eq!(words.collect::<Vec<_>>(), ["- one", "- two", "- one", "- two"]);
@@ -358,7 +362,8 @@ fn nodes_wait_for_addresses_and_follow_them() {
                  dependencies: [[ *W, *M ]]\n";
     let compiled = taken(small(infra, &definitions));
     let mut members = members(&compiled);
-    let document = |members: &_| compiled.render(&name("w-1"), members).map(|rendered| rendered.document);
+    let document =
+        |members: &_| compiled.render(&name("w-1"), members).map(|rendered| rendered.document.text().to_owned());
     let before = document(&members).expect("addresses");
     assert!(before.contains("join 10.0.0.1 ['10.0.0.1', '10.0.0.2']"), "{before}");
     members.0.get_mut(&name("m-1")).unwrap().addresses.clear();
@@ -396,7 +401,7 @@ fn values_that_cannot_be_meant_are_objections() {
 fn commands_that_fail_stop_nothing() {
     let given = |template: &str| {
         let given = format!("    contextualisation: {{ type: cloudinit, context_template: {template} }}\n");
-        rendered(&taken(one(&given)), "n-1").document
+        rendered(&taken(one(&given)), "n-1").document.text().to_owned()
     };
     let mark = "muster:\n  prune: true\n  keep_going: true\n";
     assert!(given("{ runcmd: [ls] }").contains(mark));
@@ -467,10 +472,10 @@ fn containers_run_their_command_with_its_environment() {
     assert!(reported.contains("without the image `hello`") && reported.contains("this sets no variable"), "{reported}");
     let given = rendered(&compiled, "n-1");
     assert!(
-        given.document.contains(r"'message=it'\\''s me' 'echo' 'a b' 'c'")
-            || given.document.contains(r"'message=it'\''s me' 'echo' 'a b' 'c'"),
+        given.document.text().contains(r"'message=it'\\''s me' 'echo' 'a b' 'c'")
+            || given.document.text().contains(r"'message=it'\''s me' 'echo' 'a b' 'c'"),
         "{}",
-        given.document
+        given.document.text()
     );
     let user_data = given.user_data.expect("what Docker would be told");
     assert!(user_data.contains("message=it's me"), "{user_data}");

@@ -10,7 +10,30 @@ struct Job {
     instead: &'static str,
 }
 
-const JOBS: [Job; 3] = [
+const JOBS: [Job; 5] = [
+    Job {
+        signs: &["parse_document(", "document::parse(", "\"document\", document)"],
+        // Agents read what they receive, and the last place reads XML.
+        places: &[
+            "crates/core/cloudinit",
+            "crates/services/engine/src/stored.rs",
+            "crates/services/agent",
+            "crates/clients/aws/src/xml.rs",
+        ],
+        instead: "get the document from `muster_engine::stored`, and handle one that cannot be read",
+    },
+    Job {
+        signs: &[
+            "document.text().contains(",
+            "document.text().matches(",
+            "document.text().find(",
+            "document.text().lines(",
+            "document.expose().contains(",
+            "document.expose().matches(",
+        ],
+        places: &["crates/core/cloudinit"],
+        instead: "look at the steps of the document, not at its text",
+    },
     Job {
         signs: &["impl clientcertverifier"],
         places: &["crates/clients/transport/src/peer.rs"],
@@ -59,6 +82,8 @@ mod tests {
     #[test]
     fn a_job_is_reported_outside_of_its_place_and_of_tests() {
         for (code, place) in [
+            ("Document::parse(text).unwrap_or_default()", "crates/services/engine/src/stored.rs"),
+            ("document.text().contains(FILE)", "crates/core/cloudinit/src/typed.rs"),
             ("impl ServerCertVerifier for Mine {", "crates/base/tls/src/verifier.rs"),
             (r"text.trim_start_matches('\u{FEFF}')", "crates/base/types/src/text.rs"),
             ("[0xff, 0xfe, rest @ ..] => rest,", "crates/base/types/src/text.rs"),

@@ -16,7 +16,7 @@ pub async fn what_was_written_is_there_after_a_restart(backend: &dyn Backend) {
     assert_eq!(store.put_node(&node(2), under).await.unwrap(), 1);
     let first = NodeRecord {
         machine: Some(MachineId::new("m-1")),
-        document: Some(muster_types::Redacted::new("{}".to_owned())),
+        document: Some(crate::StoredText::new("{}".to_owned())),
         ..node(1)
     };
     assert_eq!(store.put_node(&first, under).await.unwrap(), 1);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use std::sync::Arc;
 
+use muster_cloudinit::Document;
 use muster_doc::{SourceMap, Spanned, Tree};
 use muster_spec::{ClusterSpec, Context};
 
@@ -13,7 +14,7 @@ use crate::assemble::SECTIONS;
 use crate::files::Files;
 use crate::kept_defaults::{
     CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, KeptDefaults, KeptInGroup, PORT_FILTER, UNTIL_NEXT_FILE, UsedRole,
-    end_with_version, file_in_document, may_lack_fixed_address, vars_of_group,
+    end_with_version, may_lack_fixed_address, vars_of_group,
 };
 use crate::load::{Loader, with_inventories};
 
@@ -116,8 +117,11 @@ impl FormerDefaults {
     }
 
     /// The values of nodes with these documents. The file may have got or lost the edition since they were applied.
-    pub fn of_documents(&self, documents: &[&str]) -> KeptDefaults {
-        let files = |path| documents.iter().filter_map(move |document| file_in_document(document, path));
+    pub fn of_documents(&self, documents: &[&Document]) -> KeptDefaults {
+        let files = |path: &'static str| {
+            let found = documents.iter().filter_map(move |document| document.file(path));
+            found.map(|file| String::from_utf8_lossy(&file.content))
+        };
         let has_slurm = files("/usr/local/sbin/slurm-check").next().is_some();
         let has_line = |path, start: &str| files(path).any(|text| text.lines().any(|line| line.starts_with(start)));
         let lacks_edition = documents.iter().any(|document| !names_prune(document));
@@ -149,7 +153,6 @@ fn has_edition(tree: &Tree) -> bool {
     tree.get("edition").is_some_and(|edition| !edition.is_null())
 }
 
-fn names_prune(document: &str) -> bool {
-    let (tree, _) = muster_doc::parse(&mut SourceMap::default(), "", document);
-    tree.is_some_and(|tree| tree.get("muster").and_then(|own| own.get("prune")).is_some())
+fn names_prune(document: &Document) -> bool {
+    document.prunes || document.tree().is_some_and(|tree| tree.get("muster").and_then(|own| own.get("prune")).is_some())
 }

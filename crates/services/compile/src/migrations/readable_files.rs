@@ -1,30 +1,24 @@
 //! Recognises nodes that have got their files with secrets from a release which did not make them private.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use muster_cloudinit::{FileStep, StepKind, parse_document};
-use muster_types::{NodeName, Redacted};
+use muster_cloudinit::Document;
+use muster_types::NodeName;
 
 use crate::Compiled;
 
 impl Compiled {
     /// Keeps the present modes if a node has such a file. `applied` has the documents of the nodes.
-    pub fn keep_readable_files(&mut self, applied: &BTreeMap<NodeName, Redacted<String>>) {
+    pub fn keep_readable_files(&mut self, applied: &BTreeMap<NodeName, Document>) {
         let (members, _) = self.trial_members();
-        let mut private = Vec::new();
-        for node in members.0.keys() {
-            let files =
-                self.render(node, &members).map(|rendered| files_of(rendered.document.text())).unwrap_or_default();
-            private.extend(files.into_iter().filter(|file| file.private_mode.is_some()).map(|file| file.path));
+        let mut private = BTreeSet::new();
+        for rendered in members.0.keys().filter_map(|node| self.render(node, &members).ok()) {
+            let files = rendered.document.files();
+            private.extend(files.filter(|file| file.private_mode.is_some()).map(|file| file.path.clone()));
         }
 
-        let mut present = applied.values().flat_map(|document| files_of(document.expose()));
+        let mut present = applied.values().flat_map(Document::files);
         self.has_private_files &=
             !present.any(|file| !file.append && file.new_mode().is_none() && private.contains(&file.path));
     }
-}
-
-fn files_of(document: &str) -> Vec<FileStep> {
-    let steps = parse_document(document).map(|document| document.steps).unwrap_or_default();
-    steps.into_iter().filter_map(|step| if let StepKind::File(file) = step.kind { Some(file) } else { None }).collect()
 }

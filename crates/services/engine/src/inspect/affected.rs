@@ -26,7 +26,7 @@ pub(crate) fn concerned(
             Member { group, addresses, facts: Some(NodeFacts::default()), values: NodeValues::placeholders("") },
         );
     }
-    let given = |node: &NodeName, members| desired_state.render(node, members).ok().map(|rendered| rendered.hash);
+    let given = |node: &NodeName, members| desired_state.render(node, members).ok().map(|rendered| rendered.document);
     let others = members.0.keys().filter(|node| !about.contains(node));
     others.filter(|node| given(node, &with) != given(node, &without)).cloned().collect()
 }

@@ -22,7 +22,8 @@ use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
 use crate::members::vpn::other_addresses;
-use crate::node::config_diff::{CHANGED, between, in_place};
+use crate::planning::edits::change::{CHANGED, change_for};
+use crate::planning::edits::memo::EditMemo;
 
 /// What provider, store and agents report.
 #[derive(Clone, Copy)]
@@ -42,6 +43,7 @@ pub(crate) struct FactInputs<'a> {
     pub(crate) is_unattended: bool,
     /// Why nodes are configured although their documents may be the same.
     pub(crate) reasons: &'a BTreeMap<NodeName, &'static str>,
+    pub(crate) memo: &'a EditMemo,
 }
 
 /// The agents of all nodes whose machine runs.
@@ -174,7 +176,7 @@ pub(crate) fn forget_left(
     let followers = members.0.keys().filter_map(|follower| {
         let applied = applied(observation.records.get(follower), replies.get(follower))?;
         let rendered = render(follower, members).filter(|rendered| rendered.follows)?;
-        Some((follower, applied, rendered.hash))
+        Some((follower, applied, rendered.document.hash().to_owned()))
     });
     let followers: Vec<_> = followers.collect();
     leaving.retain(|node, _| {
@@ -184,7 +186,7 @@ pub(crate) fn forget_left(
             let (Some(before), Some(after)) = (render(follower, &all), render(follower, &without)) else {
                 return false;
             };
-            before.hash != after.hash && (*applied == *last || *applied == after.hash)
+            before.document != after.document && (*applied == *last || *applied == after.document.hash())
         })
     });
 }
@@ -209,6 +211,7 @@ pub(crate) fn facts(
         failing,
         reasons,
         is_unattended,
+        memo,
     } = *inputs;
     let separated = separated(&views(replies));
     let mut facts = BTreeMap::new();
@@ -219,16 +222,16 @@ pub(crate) fn facts(
         let reply = replies.get(&node.name);
         let status = reply.and_then(|reply| reply.as_ref().ok());
         let record = observation.records.get(&node.name);
-        let comparison = Comparison { desired_state, node: &node.name, record, status, is_unattended };
+        let existing = ExistingNode { desired_state, node: &node.name, record, status, is_unattended, memo };
         let rendered = desired_state.render(&node.name, &known.members);
         let of_data = rendered.as_ref().ok().zip(status).and_then(|(rendered, status)| data_reason(rendered, status));
         let change = match rendered {
             Ok(rendered) if rendered.follows => {
-                let change = comparison.later(&rendered, known, observation);
+                let change = existing.later(&rendered, known, observation);
                 known.followers.insert(node.name.clone(), rendered.left_out);
                 change
             }
-            Ok(rendered) => comparison.now(&rendered),
+            Ok(rendered) => existing.now(&rendered),
             Err(RenderFault::Waiting(waits_for)) => Change::Unknown { waits_for },
             Err(RenderFault::Bad(diagnostics)) => {
                 return Err(EngineError::Render { node: node.name.clone(), diagnostics });
@@ -253,22 +256,42 @@ pub(crate) fn facts(
     Ok(facts)
 }
 
-/// Compares the configuration of a node with what it should be.
-struct Comparison<'a> {
+/// A node that has a machine.
+struct ExistingNode<'a> {
     desired_state: &'a dyn DesiredState,
     node: &'a NodeName,
     record: Option<&'a NodeRecord>,
     status: Option<&'a StatusReply>,
     is_unattended: bool,
+    memo: &'a EditMemo,
 }
 
-impl Comparison<'_> {
+impl ExistingNode<'_> {
+    /// Compares the configuration that the node should have with that of its agent and with the record.
     fn now(&self, rendered: &Rendered) -> Change {
-        let change = change(rendered, self.record, self.status);
-        let is_edit =
-            matches!(change, Change::Replace { .. }) && rendered.origins.edits_in_place && !self.is_unattended;
-        let applied = self.record.and_then(|record| record.document.as_ref()).filter(|_| is_edit);
-        applied.and_then(|applied| in_place(applied.expose(), &rendered.document)).unwrap_or(change)
+        let hash = rendered.document.hash();
+        let record = self.record.filter(|record| record.document.is_some() && record.document_hash.is_some());
+        let is_recorded = record.is_some_and(|record| record.document_hash.as_deref() == Some(hash));
+        let edited_or = |reason| match record {
+            Some(record) => {
+                let edits_in_place = rendered.origins.edits_in_place && !self.is_unattended;
+                change_for(&self.memo.edit(record, &rendered.document), edits_in_place)
+            }
+            None => apply(reason),
+        };
+
+        let Some(status) = self.status else {
+            return if is_recorded { Change::None } else { edited_or("no configuration is recorded for it") };
+        };
+        let Some(config) = &status.config else { return apply("it was not configured yet") };
+        match (config.hash == hash, config.phase) {
+            (true, ConfigPhase::Done) if is_recorded => Change::None,
+            (true, ConfigPhase::Done) => apply("its configuration was applied but not recorded"),
+            (true, ConfigPhase::Failed) => apply("its last configuration failed"),
+            (true, ConfigPhase::Applying) => apply("its configuration is being applied"),
+            (false, _) if is_recorded => apply("an earlier run has left another configuration on it"),
+            (false, _) => edited_or(CHANGED),
+        }
     }
 
     /// What changes for a node whose configuration lists others: now, or after those were added or removed.
@@ -285,13 +308,14 @@ impl Comparison<'_> {
         let mut now = self.now(rendered);
         let all = with(&known.members, &known.leaving);
         let render = |members: &Members| self.desired_state.render(self.node, members).ok();
-        if let Some(before) = render(&all).filter(|before| before.hash != rendered.hash && now != Change::None) {
+        if let Some(before) = render(&all).filter(|before| before.document != rendered.document && now != Change::None)
+        {
             // Its configuration still contains the nodes that will be removed.
             now = self.now(&before);
             for name in known.leaving.keys() {
                 let mut without = all.clone();
                 without.0.remove(name);
-                if render(&without).is_none_or(|without| without.hash != before.hash) {
+                if render(&without).is_none_or(|without| without.document != before.document) {
                     nodes.entry(name.clone()).or_insert(DependencyChange::Leaves);
                 }
             }
@@ -309,36 +333,6 @@ fn with(members: &Members, leaving: &BTreeMap<NodeName, Member>) -> Members {
     all
 }
 
-/// Compares the configuration that the node should have with that of its agent and with the record.
-fn change(rendered: &Rendered, record: Option<&NodeRecord>, status: Option<&StatusReply>) -> Change {
-    let recorded = record.and_then(|record| {
-        record.document_hash.as_deref().zip(record.document.as_ref().map(|text| text.expose().as_str()))
-    });
-    let Some(status) = status else {
-        return match recorded {
-            Some((hash, _)) if hash == rendered.hash => Change::None,
-            Some((_, document)) => between(document, &rendered.document),
-            None => apply("no configuration is recorded for it"),
-        };
-    };
-    let Some(config) = &status.config else {
-        return apply("it was not configured yet");
-    };
-    match (config.hash == rendered.hash, config.phase) {
-        (true, ConfigPhase::Done) => match recorded {
-            Some((hash, _)) if hash == rendered.hash => Change::None,
-            _ => apply("its configuration was applied but not recorded"),
-        },
-        (true, ConfigPhase::Failed) => apply("its last configuration failed"),
-        (true, ConfigPhase::Applying) => apply("its configuration is being applied"),
-        (false, _) => match recorded {
-            Some((hash, _)) if hash == rendered.hash => apply("an earlier run has left another configuration on it"),
-            Some((_, document)) => between(document, &rendered.document),
-            None => apply(CHANGED),
-        },
-    }
-}
-
 /// An agent learns with a document that its machine is protected, and must then run no `undo`.
 fn with_protection(
     change: Change,
@@ -348,7 +342,7 @@ fn with_protection(
 ) -> Change {
     let must_learn = status.and_then(StatusReply::is_protected) == Some(false)
         && record.is_some_and(|record| {
-            super::protection::is_protected(record, node) && !super::protection::undone_commands(record).is_empty()
+            super::protection::is_protected(record, node) && super::protection::may_have_undo(record)
         });
     match change {
         Change::None | Change::Later { .. } if must_learn => apply("its machine has become protected"),

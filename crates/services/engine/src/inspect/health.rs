@@ -15,7 +15,7 @@ use crate::agents::link::LinkError;
 use crate::agents::link::Replies;
 use crate::events::Emitter;
 use crate::inspect::held_data::{is_lost, only_copies};
-use crate::inspect::observe::{Available, observe_available, volumes_of};
+use crate::inspect::observe::{Available, has_volumes, observe_available};
 use crate::inspect::peer_reports::peer_reports;
 use crate::members::rings::views;
 use crate::providers::Providers;
@@ -176,7 +176,7 @@ fn machine(record: &NodeRecord, available: &Available, providers: &Providers) ->
     }
     let observation = &available.observation;
     if is_lost(record, observation)
-        && (!volumes_of(record).is_empty() || record.keep && !only_copies(record, &[], observation).is_empty())
+        && (has_volumes(record) || record.keep && !only_copies(record, &[], observation).is_empty())
     {
         return MachineReport::MissingWithData;
     }

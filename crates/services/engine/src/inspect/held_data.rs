@@ -13,6 +13,7 @@ use serde::Deserialize as _;
 use crate::agents::link::Replies;
 use crate::compile::{DeclaredData, DesiredNode};
 use crate::inspect::observe::Observation;
+use crate::stored::{self, Applied};
 
 /// The recorded claims, and those that follow from the node's configuration.
 pub(crate) fn claims_of(record: &NodeRecord, declared: &[DeclaredData]) -> BTreeMap<String, DataClaim> {
@@ -129,9 +130,12 @@ pub(crate) fn members_of<'a>(
 
 /// A recipe gains files over time, and shares single ones with other recipes, so the majority decides.
 fn is_configured_with(record: &NodeRecord, data: &DeclaredData) -> bool {
+    if data.files.is_empty() && record.document.is_some() {
+        return false;
+    }
     // An adopted node reports only the hash of its configuration.
-    let Some(document) = &record.document else { return record.document_hash.is_some() };
-    data.files.iter().filter(|path| document.expose().contains(*path)).count() * 2 > data.files.len()
+    let Applied::Known(document) = stored::applied(record) else { return record.document_hash.is_some() };
+    data.files.iter().filter(|path| document.has_path(path)).count() * 2 > data.files.len()
 }
 
 /// Whether its machine has disappeared without an order.

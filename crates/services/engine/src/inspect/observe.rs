@@ -16,13 +16,29 @@ use crate::config::EngineConfig;
 pub use crate::providers::node_tag::NODE_TAG;
 pub(crate) use crate::providers::node_tag::node_of;
 use crate::providers::{Providers, SelectedProvider};
+use crate::stored::{self, Applied};
 
 /// The ownership tag; its value is the cluster record's `owner_tag`.
 pub const CLUSTER_TAG: &str = "muster.cluster";
-/// The volumes of a node. Without a record of them, they are those of its configuration.
+
+/// The volumes of a node that are known by name. Without a record of them, they are those of its configuration.
 pub fn volumes_of(record: &NodeRecord) -> BTreeMap<String, muster_types::VolumeIdentity> {
-    let configured = || Some(muster_volume::configured(record.document.as_ref()?.expose(), &record.name));
-    record.data.volumes.clone().or_else(configured).unwrap_or_default()
+    known_volumes(record).unwrap_or_default()
+}
+
+/// True also if that is unknown.
+pub(crate) fn has_volumes(record: &NodeRecord) -> bool {
+    known_volumes(record).is_none_or(|volumes| !volumes.is_empty())
+}
+
+fn known_volumes(record: &NodeRecord) -> Option<BTreeMap<String, muster_types::VolumeIdentity>> {
+    record.data.volumes.clone().or_else(|| match stored::applied(record) {
+        Applied::Nothing => Some(BTreeMap::new()),
+        Applied::Unreadable => None,
+        Applied::Known(document) => {
+            Some(muster_volume::configured(document.files().map(|file| file.content.as_slice()), &record.name))
+        }
+    })
 }
 
 /// The hosts that the nodes are on now. A cluster records the hosts of its file when a run begins, so after a failed or
@@ -301,7 +317,7 @@ impl Observation {
             },
             reason: node.reason.clone(),
             keep: node.keep,
-            has_volumes: !volumes_of(node).is_empty(),
+            has_volumes: has_volumes(node),
         };
         self.records.values().map(recorded).collect()
     }

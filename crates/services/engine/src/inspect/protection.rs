@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_api::{Origins, StatusReply};
-use muster_cloudinit::{Effect, Step, parse_document};
+use muster_cloudinit::{Document, Effect, Step};
 use muster_plan::{Policy, ResourceChange, ResourceVerb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
@@ -11,7 +11,8 @@ use muster_types::{DataKind, NodeName, ResourceKind};
 
 use crate::agents::link::{LinkError, Replies};
 use crate::compile::{DesiredNode, Rendered};
-use crate::inspect::observe::{Observation, volumes_of};
+use crate::inspect::observe::{Observation, has_volumes};
+use crate::stored::{self, Applied};
 
 /// Whether the node's machine is replaced or removed only by name. Volumes protect it independently of this.
 ///
@@ -27,15 +28,22 @@ pub(crate) fn may_replace_failed(desired: &DesiredNode, policy: &Policy) -> bool
     !policy.spare || desired.recipes.is_disposable
 }
 
-/// The commands of a node's last document that have an `undo`.
-pub(crate) fn undone_commands(record: &NodeRecord) -> Vec<Effect> {
-    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok()).unwrap_or_default();
+/// The commands that have an `undo`.
+pub(crate) fn undone_commands(document: &Document) -> Vec<Effect> {
     document.steps.iter().flat_map(Step::effects).filter(Effect::has_undo).collect()
+}
+
+pub(crate) fn may_have_undo(record: &NodeRecord) -> bool {
+    match stored::applied(record) {
+        Applied::Nothing => false,
+        Applied::Unreadable => true,
+        Applied::Known(document) => !undone_commands(document).is_empty(),
+    }
 }
 
 /// Whether the machine has protected data or volumes.
 pub fn holds_data(record: &NodeRecord) -> bool {
-    record.keep || !volumes_of(record).is_empty()
+    record.keep || has_volumes(record)
 }
 
 /// Whether a machine without a record counts as protected. It does unless its agent knows that it is not.

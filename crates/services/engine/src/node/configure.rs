@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, EventBody, StepOutcome};
-use muster_cloudinit::{Purpose, Step, StepKind, parse_document};
+use muster_cloudinit::edit::EditedCommands;
+use muster_cloudinit::{Document, Purpose, Step, StepId, StepKind};
 use muster_recipe::System;
 use muster_spec::DEFAULT_TIMEOUT;
 use muster_stdx::Backoff;
-use muster_types::{Phase, Redacted};
+use muster_types::Phase;
 use tokio::time::Instant;
 
 use crate::EngineError;
 use crate::agents::link::{AgentLink, LinkError};
-use crate::compile::{Members, RenderFault, Rendered, written};
+use crate::compile::{Members, RenderFault, Rendered};
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::{protection, systems};
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
-use crate::node::config_diff::{EDITED_COMMANDS, has_document, possible};
 use crate::node::context::{NodeRun, Source};
 use crate::node::executed_commands::{Rendering, as_run, record_ran_as};
 use crate::node::from_owner::{downloads, packages};
@@ -28,12 +28,14 @@ use crate::node::name_list::some;
 use crate::node::volumes::presence;
 use crate::node::{checks, content, owner_tasks, turns};
 use crate::planning::change_rules::gate;
+use crate::planning::edits::change::EDITED_COMMANDS;
 use crate::recovery::lineage;
 use crate::resources::backups::restore::NodeRestore;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
 use crate::run::rollout::node::begin_trial;
 use crate::run::stragglers::Straggler;
+use crate::stored::{self, Applied};
 
 /// The step of a configuration that installs packages.
 pub(crate) const PACKAGES: &str = "packages";
@@ -67,9 +69,13 @@ struct Progress {
 /// For a node that has booted with a new root: applies its recorded configuration, whatever the file says now, and runs the checks.
 pub(crate) async fn restore(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let (_, mut rendered) = render(node).await?;
-    if let (Some(document), Some(hash)) = (&node.record.document, &node.record.document_hash) {
-        rendered.document.clone_from(document.expose());
-        rendered.hash.clone_from(hash);
+    match stored::applied(&node.record) {
+        Applied::Nothing => {}
+        Applied::Known(document) => rendered.document = document.clone(),
+        Applied::Unreadable => {
+            let hint = "run `muster up`, which applies the file instead";
+            return Err(Fault::new("its recorded configuration cannot be read", hint).into());
+        }
     }
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
@@ -124,9 +130,8 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
             |members: &Members| record_ran_as(Rendering { desired_state, node: &name, members }, &mut node.record);
         node.run.state.with_members(record);
     }
-    let is_edit = node.record.document_hash.as_ref().is_some_and(|hash| *hash != rendered.hash);
-    node.record.document = Some(Redacted::new(rendered.document.clone()));
-    node.record.document_hash = Some(rendered.hash.clone());
+    let is_edit = node.record.document_hash.as_ref().is_some_and(|hash| hash != rendered.document.hash());
+    stored::set_applied(&mut node.record, &rendered.document);
     if is_edit {
         // The plan of an edit names the reloads that run, also if its steps find nothing to change.
         checks::run_checks(node, &link, &rendered).await?;
@@ -216,17 +221,20 @@ fn without_changed_commands(node: &mut NodeRun<'_>, rendered: Rendered) -> Rende
         .changes
         .iter()
         .any(|change| change.name == EDITED_COMMANDS && change.node.as_ref() == Some(node.name()));
-    if is_approved || has_document(node.run.replies, node.name(), &rendered.document) {
+    // Its record may be older than its document, after a killed run or a restore.
+    let config = node.run.replies.get(node.name()).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+    if is_approved || config.is_some_and(|config| config.hash == rendered.document.hash()) {
         return rendered;
     }
-    let applied = node.record.document.as_ref().map(Redacted::expose);
-    match applied.and_then(|applied| possible(applied, &rendered.document)) {
-        None => rendered,
-        Some((config, reason)) => {
+
+    // Where the edited commands cannot be left out, the agent refuses them by its journal.
+    let Applied::Known(applied) = stored::applied(&node.record) else { return rendered };
+    match EditedCommands::between(applied, &rendered.document) {
+        Some(EditedCommands { reason, rest: Some(document), .. }) => {
             node.outdated = reason;
-            let (document, hash) = written(&config);
-            Rendered { document, hash, ..rendered }
+            Rendered { document, ..rendered }
         }
+        _ => rendered,
     }
 }
 
@@ -242,9 +250,9 @@ pub(crate) async fn apply(
     let is_on_trial = Box::pin(begin_trial(node)).await?;
     let reload = reloads == Reloads::Always;
     let limit = node.desired.and_then(|desired| desired.timeout);
-    let steps = parse_document(&rendered.document).map(|document| document.steps).unwrap_or_default();
-    let offered = downloads::offered(&steps);
-    let login_account = Box::pin(login_account(node, &steps)).await;
+    let steps = &rendered.document.steps;
+    let offered = downloads::offered(steps);
+    let login_account = Box::pin(login_account(node, steps)).await;
     let limit = limit.unwrap_or_else(|| DEFAULT_TIMEOUT.saturating_add(command_timeouts(steps)));
     let deadline = Instant::now() + limit;
     if !node.outdated.is_empty() {
@@ -306,9 +314,17 @@ pub(crate) async fn apply(
 /// An account that leaves these steps expires, unless the owner needs it. Finding that out takes a log-in.
 async fn login_account(node: &NodeRun<'_>, steps: &[Step]) -> Option<String> {
     let host = node.desired.and_then(host_of)?;
-    let former = parse_document(node.record.document.as_ref()?.expose()).ok()?.steps;
-    let is_gone = |user: &&Step| steps.iter().all(|step| step.id != user.id);
-    former.iter().filter(|step| matches!(step.kind, StepKind::User(_))).find(is_gone)?;
+    let may_lose_user = match stored::applied(&node.record) {
+        Applied::Nothing => false,
+        Applied::Unreadable => true,
+        Applied::Known(former) => {
+            let ids: BTreeSet<&StepId> = steps.iter().map(|step| &step.id).collect();
+            former.steps.iter().any(|step| matches!(step.kind, StepKind::User(_)) && !ids.contains(&step.id))
+        }
+    };
+    if !may_lose_user {
+        return None;
+    }
 
     let hosts = node.run.config.providers.existing_hosts()?;
     Some(hosts.login_account(host).await?.name)
@@ -320,8 +336,8 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
     let lineage = lineage.map_err(EngineError::store("read the earlier runs"))?;
     Ok(ApplyRequest {
         generation: node.run.hold.check()?,
-        hash: rendered.hash.clone(),
-        document: rendered.document.clone(),
+        hash: rendered.document.hash().to_owned(),
+        document: rendered.document.text().to_owned(),
         step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
         reload: false,
         origins: muster_api::Origins {
@@ -483,14 +499,13 @@ impl Progress {
     }
 }
 
-fn has_reloads(document: &str) -> bool {
-    let is_reload = |step: &Step| step.purpose() == Purpose::Service;
-    parse_document(document).is_ok_and(|document| document.steps.iter().any(is_reload))
+fn has_reloads(document: &Document) -> bool {
+    document.steps.iter().any(|step| step.purpose() == Purpose::Service)
 }
 
 /// The sum of the commands' own timeouts.
-fn command_timeouts(steps: Vec<Step>) -> Duration {
-    steps.into_iter().filter_map(|step| step.timeout()).fold(Duration::ZERO, Duration::saturating_add)
+fn command_timeouts(steps: &[Step]) -> Duration {
+    steps.iter().filter_map(Step::timeout).fold(Duration::ZERO, Duration::saturating_add)
 }
 
 fn milliseconds(span: Duration) -> Option<u64> {
@@ -516,6 +531,6 @@ mod tests {
     #[test]
     fn the_timeouts_of_commands_add_up() {
         let document = "runcmd: [one, {command: two, timeout: 1h}, {command: three, timeout: 30m}]\n";
-        assert_eq!(command_timeouts(parse_document(document).unwrap().steps), Duration::from_mins(90));
+        assert_eq!(command_timeouts(&Document::parse(document).unwrap().steps), Duration::from_mins(90));
     }
 }

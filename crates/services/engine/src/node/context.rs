@@ -14,7 +14,7 @@ use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
-use crate::inspect::observe::{Observation, volumes_of};
+use crate::inspect::observe::{Observation, has_volumes};
 use crate::inspect::protection;
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
@@ -396,7 +396,7 @@ fn is_protected(run: &Run<'_>, desired: &DesiredNode, record: &NodeRecord) -> bo
     let has_existed = record.machine.is_some() || record.document_hash.is_some();
     let stays =
         protection::is_protected(record, desired) || !protection::may_replace_failed(desired, &run.config.policy);
-    let holds_data = stays && has_existed || !volumes_of(record).is_empty();
+    let holds_data = stays && has_existed || has_volumes(record);
     holds_data && !run.config.policy.allow_destroy.contains(&desired.name)
 }
 

@@ -1,7 +1,6 @@
 //! Processes one node in a run, from its planned action until it is ready, removed, or failed with a reason.
 
 pub(crate) mod checks;
-pub(crate) mod config_diff;
 pub(crate) mod configure;
 mod content;
 pub(crate) mod context;

@@ -1,7 +1,7 @@
 //! Reconfigures nodes whose files list other nodes, when those are added, removed or changed.
 
 use muster_plan::Turn;
-use muster_types::{NodeName, Phase, Redacted};
+use muster_types::{NodeName, Phase};
 
 use crate::compile::Rendered;
 use crate::config::Drain;
@@ -13,6 +13,7 @@ use crate::node::volumes::presence;
 use crate::node::{checks, configure, owner_tasks};
 use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, Stop};
+use crate::stored;
 
 /// Returns when the members will not change any more and the node's configuration is up to date. Each update includes all
 /// changes so far.
@@ -27,7 +28,7 @@ pub(crate) async fn apply_updates(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         let left_out = rendered.left_out.clone();
         // The document would bring an edit to a node whose batch has not come.
         let is_held = node.run.rollout.due(node.name()).is_some();
-        if node.record.document_hash.as_ref() != Some(&rendered.hash) && !is_held {
+        if node.record.document_hash.as_deref() != Some(rendered.document.hash()) && !is_held {
             let turn = node.run.turns.take(Turn::Configuration(node.action.group.clone())).await;
             if let Some(failed) = turn.failure() {
                 let message = format!("not changed: a change has failed on {failed}");
@@ -54,8 +55,7 @@ pub(crate) async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> 
     node.tally.applied += 1;
     configure::apply(node, &link, &rendered, Reloads::IfChanged).await?;
     owner_tasks::record_survey(node);
-    node.record.document = Some(Redacted::new(rendered.document.clone()));
-    node.record.document_hash = Some(rendered.hash.clone());
+    stored::set_applied(&mut node.record, &rendered.document);
     checks::run_checks(node, &link, &rendered).await?;
     node.record.phase = Phase::Ready;
     node.record.reason = std::mem::take(&mut node.outdated);

@@ -1,6 +1,7 @@
 //! Makes a plan from what was observed. Pure.
 
 pub(crate) mod change_rules;
+pub(crate) mod edits;
 pub(crate) mod extent;
 pub(crate) mod handovers;
 pub(crate) mod moves;
@@ -35,11 +36,13 @@ pub(crate) struct PlanOptions<'a> {
     pub(crate) undone: Option<&'a RolledBack>,
     /// Whether to run the health checks of the selected nodes.
     pub(crate) asks_health: bool,
+    /// Whether the resources are planned next. They need the edit of each node, and the previews of all hosts.
+    pub(crate) is_complete: bool,
 }
 
 impl<'a> PlanOptions<'a> {
     pub(crate) fn new(policy: Policy, requested: &'a Overrides) -> Self {
-        Self { policy, requested, undone: None, asks_health: false }
+        Self { policy, requested, undone: None, asks_health: false, is_complete: false }
     }
 }
 

@@ -1,26 +1,25 @@
 //! Holds a plan with the state from which it was made, for the run that executes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::Deref;
 
-use muster_plan::{Facts, Plan, ResourceChange};
+use muster_plan::{Facts, Plan, ResourceChange, Verb};
 use muster_recipe::System;
 use muster_types::{Generation, NodeName};
 
 use crate::agents::link::Replies;
 use crate::compile::{Compiled, DesiredNode, OtherAddresses};
 use crate::inspect::observe::Observation;
-use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
 use crate::planning::change_rules::finding::Finding;
 use crate::planning::change_rules::together::Together;
+use crate::planning::edits::Edits;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::recovery::lineage::NewerOwner;
-use crate::report::file_changes::guessed;
 use crate::resources::orders::Orders;
 use crate::run::rollout::state::Rollout;
 
@@ -45,7 +44,7 @@ pub struct Prepared {
     pub(crate) replies: Replies,
     /// A run that a node has seen, and that this state lacks.
     pub(crate) unknown_run: Option<NewerOwner>,
-    pub(crate) previews: Previews,
+    pub(crate) edits: Edits,
     pub(crate) together: Vec<Together>,
     pub(crate) survey_findings: Vec<(NodeName, Finding)>,
     pub(crate) warnings: Vec<String>,
@@ -59,6 +58,13 @@ pub struct Prepared {
 impl Prepared {
     pub fn plan(&self) -> &Plan {
         &self.plan
+    }
+
+    /// The nodes of the file that the plan creates or changes.
+    pub(crate) fn changed_nodes(&self) -> Vec<&DesiredNode> {
+        let changed = self.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
+        let names: BTreeSet<&NodeName> = changed.map(|action| &action.node).collect();
+        self.desired.iter().filter(|node| names.contains(&node.name)).collect()
     }
 
     /// The next addresses of the nodes that enter or leave a VPN, or move within it.
@@ -94,7 +100,7 @@ impl Prepared {
 
     /// Names the ports that answer without a login. Its text leaves out those of the file `known`.
     pub fn with_open_ports(self, file: &Compiled, known: Option<&Compiled>) -> Self {
-        let ports = file.open_ports_with(&guessed(&self, 2));
+        let ports = file.open_ports_with(self.edits.guessed_members());
         let known = known.map(Compiled::open_ports).unwrap_or_default();
         Self { plan: self.plan.with_open_ports(ports, known), ..self }
     }

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use muster_doc::{Node, SourceMap, Tree};
+use muster_cloudinit::Document;
+use muster_doc::{Node, Tree};
 use muster_types::NodeName;
 
 /// Shorter parts of a probe may occur by chance.
@@ -20,8 +21,8 @@ pub(super) type Found = Vec<BTreeSet<u8>>;
 type Source<'a> = (&'a str, usize);
 
 impl Texts {
-    pub(super) fn add(&mut self, node: &NodeName, document: &str) {
-        if let Some(tree) = muster_doc::parse(&mut SourceMap::default(), "document", document).0 {
+    pub(super) fn add(&mut self, node: &NodeName, document: &Document) {
+        if let Some(tree) = document.tree() {
             self.add_tree(node.as_str(), &tree);
         }
     }

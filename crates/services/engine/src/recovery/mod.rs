@@ -8,6 +8,7 @@ pub mod missed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_cloudinit::Document;
 use muster_pki::{PkiError, RecipeAuthority, SecretForm, Secrets, pem_blocks};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, Redacted};
@@ -15,11 +16,11 @@ use muster_types::{NodeName, Phase, Redacted};
 use crate::agents::script::{NodeScript, Output};
 use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues};
 use crate::node::context::new_token;
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineError, stored};
 use alignment::{Texts, align};
 
 /// The configuration that each node has applied last.
-type Applied = BTreeMap<NodeName, Redacted<String>>;
+type Applied = BTreeMap<NodeName, Document>;
 /// Secrets by their names, which contain `/`, and ids of machines by the names of their nodes.
 type Values = BTreeMap<String, String>;
 
@@ -49,7 +50,7 @@ pub fn recover_values(
     }
     let mut on_nodes = Texts::default();
     for (node, document) in applied {
-        on_nodes.add(node, document.expose());
+        on_nodes.add(node, document);
     }
     let mut render = |values: &Values| render(compiled, known, values, members, applied);
     let (probed, is_complete) = render(&probes);
@@ -161,7 +162,7 @@ impl Engine {
             if let (Some(node), Some(document)) =
                 (desired.iter().find(|node| node.name == record.name), applied.get(&record.name))
             {
-                self.recover_results(record, node, document.expose()).await;
+                self.recover_results(record, node, document).await;
             }
         }
         let member = |record: &NodeRecord| {
@@ -175,7 +176,7 @@ impl Engine {
             records.into_iter().filter(|record| record.document.is_none() && record.document_hash.is_some())
         {
             let Some(document) = applied.get(&record.name) else { continue };
-            record.document = Some(document.clone());
+            record.document = Some(stored::text_of(document));
             let machine = Redacted::new(recovered.machines[&record.name].clone());
             record.values.entry(NodeValues::MACHINE.to_owned()).or_insert(machine);
             self.config.store.put_node(&record, hold.check()?).await.map_err(EngineError::store("record a node"))?;
@@ -185,8 +186,8 @@ impl Engine {
 
     /// Commands that run once count as done on a configured node, since a second run may destroy data. A value that cannot be
     /// published now is left to the next `up`.
-    async fn recover_results(&self, record: &mut NodeRecord, node: &DesiredNode, document: &str) {
-        for task in node.recipes.tasks.iter().filter(|task| document.contains(&task.path)) {
+    async fn recover_results(&self, record: &mut NodeRecord, node: &DesiredNode, document: &Document) {
+        for task in node.recipes.tasks.iter().filter(|task| document.has_path(&task.path)) {
             if task.once {
                 record.values.insert(task.key.clone(), Redacted::new(String::new()));
             } else if let Some(address) = record.addresses.first() {

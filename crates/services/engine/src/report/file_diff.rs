@@ -6,7 +6,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_api::{EarlierAddition, FoundFile};
 use muster_cloudinit::{FileStep, place_addition};
-use muster_types::shell::quote;
 use similar::TextDiff;
 
 use super::literal_secrets::{has_private_key, mask, names_secret};
@@ -34,26 +33,6 @@ pub(super) struct Difference {
     pub(super) diff: String,
 }
 
-/// A script that prints for each path `:`, and for an existing file its mode, its owner and its content in base64.
-pub(super) fn read_script(paths: &[&str]) -> String {
-    let words: Vec<String> = paths.iter().map(|path| quote(path)).collect();
-    let print = format!(r#"stat -L -c '%a/%U/%u/%G/%g' "$f" && head -c {} "$f" | base64 || exit 1"#, BYTES_MAX + 1);
-    format!(r#"for f in {}; do echo :; if [ -f "$f" ]; then {print}; fi; done"#, words.join(" "))
-}
-
-/// Parses the output of that script.
-pub(super) fn parse_files(output: &str) -> Vec<Option<File>> {
-    let file = |text: &str| {
-        let (first, rest) = text.trim_start().split_once('\n').unwrap_or((text.trim(), ""));
-        let [mode, user, uid, group, gid] = first.split('/').collect::<Vec<_>>()[..] else { return None };
-        let owner = [(user, uid), (group, gid)].map(|(name, id)| (name.to_owned(), id.to_owned()));
-        let content = STANDARD.decode(rest.split_whitespace().collect::<String>()).ok()?;
-        Some(File { mode: u32::from_str_radix(mode, 8).ok()?, owner, content })
-    };
-    output.split(':').skip(1).map(file).collect()
-}
-
-/// The same from the answer of an agent.
 pub(super) fn decode(FoundFile { mode, owner, content }: FoundFile) -> Option<File> {
     Some(File { mode, owner, content: STANDARD.decode(content.expose()).ok()? })
 }

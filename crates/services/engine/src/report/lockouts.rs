@@ -1,14 +1,15 @@
 //! Finds the changes of a configuration after which the account that logs in to a host could no longer work as root. Pure.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use muster_api::Removal;
-use muster_cloudinit::{
-    AccountField, CloudConfig, GrantKind, Item, Lock, Secret, Step, StepKind, Unit, UnitState, User, keys_of, revoked,
-};
+use muster_cloudinit::edit::NodeEdit;
+use muster_cloudinit::{AccountField, GrantKind, Item, Lock, Secret, Step, StepKind, Unit, UnitState, User, keys_of};
 use muster_provider::LoginAccount;
 use muster_types::Timestamp;
+use muster_types::shell::quote;
 
 use super::login_files::LoginFiles;
-use super::system_diff::{call, is_new};
 
 /// The functions for the calls of this module.
 pub(super) const FUNCTIONS: &str = include_str!("lockouts.sh");
@@ -16,52 +17,47 @@ pub(super) const FUNCTIONS: &str = include_str!("lockouts.sh");
 const ADMINISTRATORS: [&str; 3] = ["admin", "sudo", "wheel"];
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// Whether the change from one configuration to another could lock any account out.
-pub(crate) fn may_lock_out(applied: &[Step], next: &CloudConfig) -> bool {
-    let transition = Transition { applied, steps: &next.steps };
-    transition.affects_accounts() || !LoginFiles::new(transition, next.prunes, None).is_empty()
+/// Whether the edit could lock any account out.
+pub(crate) fn may_lock_out(edit: &NodeEdit) -> bool {
+    Lockouts::of(edit).affects_accounts() || !LoginFiles::new(edit, None).is_empty()
 }
 
-/// The last configuration of a host, and its next one.
+/// Finds what an edit does to the accounts of a host.
 #[derive(Clone, Copy)]
-pub(super) struct Transition<'a> {
-    pub(super) applied: &'a [Step],
-    pub(super) steps: &'a [Step],
+pub(super) struct Lockouts<'a> {
+    edit: &'a NodeEdit,
+    applied: &'a [Step],
+    steps: &'a [Step],
 }
 
-impl<'a> Transition<'a> {
-    pub(super) fn new_steps(self) -> impl Iterator<Item = &'a Step> {
-        self.steps.iter().filter(move |step| is_new(step, self.applied))
+impl<'a> Lockouts<'a> {
+    pub(super) fn of(edit: &'a NodeEdit) -> Self {
+        Self { edit, applied: edit.applied_steps(), steps: &edit.next.steps }
     }
 
     /// Whether any account could be locked out. If not, no log-in is needed to find out which one Muster uses.
     pub(super) fn affects_accounts(self) -> bool {
-        let drops_keys =
-            |name: &str| keys_of(self.applied, name).any(|old| !keys_of(self.steps, name).any(|new| new == old));
+        let (old_users, new_users) = (users(self.applied), users(self.steps));
         let affects = |step: &Step| match &step.kind {
             StepKind::User(User { name, shell, home, expires_day, sudo, .. }) => {
-                shell.is_some()
-                    || home.is_some()
-                    || expires_day.is_some()
-                    || sudo != rules(self.applied, name)
-                    || drops_keys(name)
+                let has_other_rules = old_users.get(name).map_or(!sudo.is_empty(), |old| old.sudo != *sudo);
+                shell.is_some() || home.is_some() || expires_day.is_some() || has_other_rules
             }
             StepKind::Password(password) => password.lock == Lock::Locked || password.expire,
-            StepKind::AuthorizedKeys(keys) => drops_keys(&keys.user),
             StepKind::Mount(_) => true,
             StepKind::Unit(unit) => self.stops_sshd(unit),
             _ => false,
         };
-        let loses_group =
-            |step: &Step| matches!(&step.kind, StepKind::User(user) if self.loses_primary_sudo(&user.name));
-        self.new_steps().any(affects)
-            || self.applied.iter().any(loses_group)
-            || !revoked(self.applied, self.steps).is_empty()
+        self.edit.has_unknown_past()
+            || !self.edit.access.revoked.is_empty()
+            || self.edit.changed_steps().any(affects)
+            || !keys(self.applied).is_subset(&keys(self.steps))
+            || old_users.values().any(|old| leaves_administrators(old, new_users.get(&old.name).copied()))
     }
 
     /// The reasons that do not depend on the host.
-    pub(super) fn lockouts(self, account: &LoginAccount) -> Vec<&'static str> {
-        let mut reasons: Vec<_> = self.new_steps().filter_map(|step| self.lockout(step, account)).collect();
+    pub(super) fn reasons(self, account: &LoginAccount) -> Vec<&'static str> {
+        let mut reasons: Vec<_> = self.edit.changed_steps().filter_map(|step| self.lockout(step, account)).collect();
         if account.sudo_needs_password && self.lost(&account.name).contains(&GrantKind::Password) {
             reasons.push("`sudo` needs the password that is revoked");
         }
@@ -137,7 +133,7 @@ impl<'a> Transition<'a> {
         }
         let home = self.changed_user(name).and_then(|user| user.home.as_deref());
         calls.extend(home.map(|home| call(["moved_home", name, key, home])));
-        for step in self.new_steps() {
+        for step in self.edit.changed_steps() {
             if let StepKind::Mount(mount) = &step.kind
                 && mount.point.starts_with('/')
             {
@@ -147,10 +143,8 @@ impl<'a> Transition<'a> {
         calls
     }
 
-    /// Whether the account leaves a primary group whose members may use `sudo`.
     fn loses_primary_sudo(self, name: &str) -> bool {
-        let primary = |steps| user(steps, name).and_then(|user| user.primary_group.as_deref());
-        primary(self.applied).is_some_and(|old| ADMINISTRATORS.contains(&old) && primary(self.steps) != Some(old))
+        user(self.applied, name).is_some_and(|old| leaves_administrators(old, user(self.steps, name)))
     }
 
     /// The socket may stop if the service runs by itself.
@@ -162,8 +156,8 @@ impl<'a> Transition<'a> {
     }
 
     fn lost(self, name: &str) -> Vec<GrantKind> {
-        let own = revoked(self.applied, self.steps).into_iter().filter(|grant| grant.user == name);
-        own.map(|grant| grant.kind).collect()
+        let own = self.edit.access.revoked.iter().filter(|grant| grant.user == name);
+        own.map(|grant| grant.kind.clone()).collect()
     }
 
     fn changed_user(self, name: &str) -> Option<&'a User> {
@@ -179,7 +173,7 @@ impl<'a> Transition<'a> {
 
     fn may_install(self, shell: &str) -> bool {
         let name = base_name(shell);
-        self.new_steps().any(|step| match &step.kind {
+        self.edit.changed_steps().any(|step| match &step.kind {
             StepKind::Packages(packages) => packages.packages.iter().any(|package| package.name.contains(name)),
             StepKind::Command(command) => command.text.contains(name),
             StepKind::File(file) => file.path == shell,
@@ -206,6 +200,31 @@ pub(super) fn by_removals(removals: &[Removal], steps: &[Step], account: &LoginA
     reasons
 }
 
+pub(super) fn call<const N: usize>(words: [&str; N]) -> String {
+    words.map(quote).join(" ")
+}
+
+/// Whether the account leaves a primary group whose members may use `sudo`.
+fn leaves_administrators(old: &User, new: Option<&User>) -> bool {
+    let is_administrator = old.primary_group.as_deref().is_some_and(|group| ADMINISTRATORS.contains(&group));
+    is_administrator && new.is_none_or(|new| new.primary_group != old.primary_group)
+}
+
+fn users(steps: &[Step]) -> BTreeMap<&String, &User> {
+    let all = steps.iter().filter_map(|step| if let StepKind::User(user) = &step.kind { Some(user) } else { None });
+    all.map(|user| (&user.name, user)).collect()
+}
+
+/// Each SSH key with its user.
+fn keys(steps: &[Step]) -> BTreeSet<(&String, &String)> {
+    let lists = steps.iter().filter_map(|step| match &step.kind {
+        StepKind::User(user) => Some((&user.name, &user.ssh_authorized_keys)),
+        StepKind::AuthorizedKeys(keys) => Some((&keys.user, &keys.keys)),
+        _ => None,
+    });
+    lists.flat_map(|(user, keys)| keys.iter().map(move |key| (user, key))).collect()
+}
+
 fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
@@ -227,17 +246,24 @@ pub(super) fn rules<'a>(steps: &'a [Step], name: &str) -> &'a [String] {
 
 #[cfg(test)]
 mod tests {
+    use muster_cloudinit::Document;
+    use muster_cloudinit::edit::Applied;
+
     use super::*;
+
+    fn edit(old: &str, new: &str) -> NodeEdit {
+        let [old, new] = [old, new].map(|text| Document::parse(text).unwrap());
+        NodeEdit::between(Applied::Known(&old), &new)
+    }
 
     #[test]
     fn files_of_sshd_and_sudo_may_lock_out_when_they_are_removed() {
-        let document = |text: &str| muster_cloudinit::parse_document(text).unwrap();
         for (path, is_needed) in [("/etc/sudoers.d/ops", true), ("/root/.ssh/authorized_keys", true), ("/etc/x", false)]
         {
-            let applied = document(&format!("write_files: [{{path: {path}}}]")).steps;
-            assert!(!may_lock_out(&applied, &document("{}")));
-            assert_eq!(may_lock_out(&applied, &document("muster: {prune: true}")), is_needed);
-            assert_eq!(may_lock_out(&[], &document(&format!("muster: {{absent: [{path}]}}"))), is_needed);
+            let applied = format!("write_files: [{{path: {path}}}]");
+            assert!(!may_lock_out(&edit(&applied, "{}")));
+            assert_eq!(may_lock_out(&edit(&applied, "muster: {prune: true}")), is_needed);
+            assert_eq!(may_lock_out(&edit("{}", &format!("muster: {{absent: [{path}]}}"))), is_needed);
         }
     }
 
@@ -258,13 +284,12 @@ mod tests {
 
     #[test]
     fn a_primary_group_counts_as_a_right_to_use_sudo() {
-        let steps = |text| muster_cloudinit::parse_document(text).unwrap().steps;
-        let applied = steps("users: [{name: ops, primary_group: wheel}]");
         let account = LoginAccount { name: "ops".to_owned(), sudo_needs_password: false };
         for document in ["{}", "users: [ops]", "users: [{name: ops, primary_group: staff}]"] {
-            let transition = Transition { applied: &applied, steps: &steps(document) };
-            assert!(transition.affects_accounts());
-            assert_eq!(transition.account_calls(&account).concat().trim(), call(["dropped_sudo", "ops", "1"]));
+            let edit = edit("users: [{name: ops, primary_group: wheel}]", document);
+            let lockouts = Lockouts::of(&edit);
+            assert!(lockouts.affects_accounts());
+            assert_eq!(lockouts.account_calls(&account).concat().trim(), call(["dropped_sudo", "ops", "1"]));
         }
     }
 }

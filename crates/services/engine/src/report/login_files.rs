@@ -1,18 +1,20 @@
 //! Finds the files that a configuration removes, and that the account which logs in to a host may need. Pure.
 
+use std::collections::BTreeSet;
+
 use muster_api::Removal;
-use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, items, keys_of};
+use muster_cloudinit::edit::NodeEdit;
+use muster_cloudinit::{Absent, FileStep, Item, Step, StepKind, keys_of};
 use muster_provider::LoginAccount;
 
-use super::lockouts::{Transition, rules};
-use super::system_diff::{call, sudo_file};
+use super::lockouts::{call, rules};
 
 /// The functions for the calls of this module.
 pub(super) const FUNCTIONS: &str = include_str!("login_files.sh");
 
 /// What a host loses of the files that may belong to sshd or sudo.
 pub(super) struct LoginFiles<'a> {
-    transition: Transition<'a>,
+    edit: &'a NodeEdit,
     /// The paths that are declared absent.
     absent: Vec<&'a str>,
     /// The paths of the files that are deleted, or get their earlier content back.
@@ -23,19 +25,17 @@ pub(super) struct LoginFiles<'a> {
 
 impl<'a> LoginFiles<'a> {
     /// `removals`: those of the node's preview. Without one, a document that `prunes` may remove all that has left.
-    pub(super) fn new(transition: Transition<'a>, prunes: bool, removals: Option<&[Removal]>) -> Self {
-        let leaving: Vec<String> = match removals {
+    pub(super) fn new(edit: &'a NodeEdit, removals: Option<&[Removal]>) -> Self {
+        let leaving: BTreeSet<String> = match removals {
             Some(removals) => removals.iter().map(|removal| removal.item.clone()).collect(),
-            None if prunes => {
-                items(transition.applied).difference(&items(transition.steps)).map(Item::to_string).collect()
-            }
-            None => Vec::new(),
+            None if edit.next.prunes => edit.left.iter().map(|effect| effect.item.to_string()).collect(),
+            None => BTreeSet::new(),
         };
         let paths = leaving.iter().filter_map(|item| item.strip_prefix("file:"));
         let removed: Vec<String> = paths.filter(|path| may_be_needed(path)).map(str::to_owned).collect();
 
         let mut absent = Vec::new();
-        for step in transition.steps {
+        for step in &edit.next.steps {
             // A preview also lists a file that has appeared again.
             if let StepKind::Absent(Absent(path)) = &step.kind
                 && (removed.contains(path) || removals.is_none() && may_be_needed(path))
@@ -48,9 +48,9 @@ impl<'a> LoginFiles<'a> {
             let mut own = step.effects().into_iter().map(|effect| effect.item);
             own.any(|item| matches!(item, Item::Addition { .. }) && leaving.contains(&item.to_string()))
         };
-        let appending = transition.applied.iter().filter(|step| file_of(step).is_some_and(|file| file.append));
+        let appending = edit.applied_steps().iter().filter(|step| file_of(step).is_some_and(|file| file.append));
         let additions = appending.filter(loses_text).filter_map(file_of).collect();
-        Self { transition, absent, removed, additions }
+        Self { edit, absent, removed, additions }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -59,7 +59,7 @@ impl<'a> LoginFiles<'a> {
 
     /// `line`: the account's key as a line of `authorized_keys`, if it is known.
     pub(super) fn calls(&self, account: &LoginAccount, line: Option<&str>) -> Vec<String> {
-        let Transition { applied, steps } = self.transition;
+        let (applied, steps) = (self.edit.applied_steps(), &self.edit.next.steps);
         let name = account.name.as_str();
         let mut calls: Vec<String> = self.absent.iter().map(|path| call(["declared_absent", path])).collect();
         calls.extend(self.removed.iter().map(|path| call(["removed_file", path])));
@@ -90,6 +90,10 @@ impl<'a> LoginFiles<'a> {
         }
         calls
     }
+}
+
+fn sudo_file(user: &str) -> String {
+    format!("/etc/sudoers.d/90-muster-{}", user.replace('.', "_2e"))
 }
 
 /// Other files cost no log-in to the host.

@@ -1,4 +1,4 @@
-# Prints why an account could no longer log in or use sudo without some files, and changes nothing. Follows system_diff.sh.
+# Prints why an account could no longer log in or use sudo without some files, and changes nothing.
 PATH=$PATH:/usr/sbin:/usr/local/sbin
 absent_paths='' removed_paths='' shortened_paths='' removed_lines=''
 
@@ -8,6 +8,12 @@ removed_file() { removed_paths=$(printf '%s\n' "$removed_paths" "$1"); }
 removed_text() {
     shortened_paths=$(printf '%s\n' "$shortened_paths" "$1")
     removed_lines=$(printf '%s\n' "$removed_lines" "$2")
+}
+
+# USER
+home_of() {
+    { awk -F: -v name="$1" '$1 == name { print; found = 1; exit } END { exit !found }' /etc/passwd || getent passwd "$1"; } 2>/dev/null |
+        cut -d: -f6
 }
 
 # PATH LIST
@@ -45,7 +51,7 @@ lists_key() { grep '^[[:space:]]*[^#[:space:]]' | grep -qF -e "$1"; }
 
 # USER KEY IS_LISTED PATHS: the new configuration may list the key for the account, and writes it to these paths.
 lost_key_files() {
-    home=$(field passwd "$1" 6)
+    home=$(home_of "$1")
     paths=$(sshd_settings_of "$1" 2>/dev/null | sshd_key_files "$1")
     # If no file has the key, any other may be the one that is used.
     key=''

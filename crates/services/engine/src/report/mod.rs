@@ -2,6 +2,7 @@
 
 pub(crate) mod causes;
 mod conditions;
+mod copy_diff;
 pub(crate) mod drift;
 pub(crate) mod explain;
 pub(crate) mod file_changes;
@@ -12,9 +13,7 @@ pub mod literal_secrets;
 pub(crate) mod lockouts;
 mod login_files;
 pub mod machine;
-mod observation;
-pub(crate) mod package_notices;
+mod node_diff;
 mod readable_files;
 pub(crate) mod returning_access;
 pub(crate) mod status;
-mod system_diff;

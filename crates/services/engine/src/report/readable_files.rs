@@ -1,54 +1,54 @@
 //! Finds the files that a plan would make private, although software on the node may rely on reading them.
 
-use muster_cloudinit::{FileStep, Step, StepKind};
-use muster_plan::Verb;
+use std::collections::BTreeMap;
 
-use super::file_changes::Comparison;
+use muster_cloudinit::edit::Found;
+use muster_cloudinit::{Document, FileStep, StepKind};
+
 use super::file_diff::{MODE_DEFAULT, READABLE_BY_ALL};
 use crate::compile::DesiredNode;
+use crate::inspect::previews::respondent::Respondent;
+use crate::{EngineConfig, Prepared};
 
 const HINT: &str = "add one of these lines to each entry; in `write_files`, the key for the mode is `permissions`:\n  \
                     owner: ACCOUNT    # only this account reads the file; root:GROUP admits a group\n  \
                     mode: \"0600\"      # only its present owner reads it\n  \
                     mode: \"0644\"      # all accounts still read the secret";
 
-impl Comparison<'_> {
-    /// Messages with their hints.
-    pub(super) async fn readable_files(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'static str)> {
-        let steps = self.render(&node.name, 0).unwrap_or_default();
-        let private: Vec<_> =
-            files(&steps).filter(|file| file.private_mode.is_some() && file.owner.is_none()).collect();
-        if private.is_empty() {
-            return Vec::new();
-        }
+/// Messages with their hints.
+pub(super) async fn find(
+    config: &EngineConfig,
+    prepared: &Prepared,
+    node: &DesiredNode,
+) -> Vec<(String, &'static str)> {
+    let Some(planned) = prepared.edits.of(&node.name) else { return Vec::new() };
+    // A new machine gets the software of the one that it replaces.
+    let applied = planned.from_record.applied.iter().flat_map(Document::files);
+    let former: BTreeMap<&str, &FileStep> = applied.filter(|it| !it.append).map(|it| (it.path.as_str(), it)).collect();
 
-        // A new machine gets the software of the one that it replaces.
-        let applied = self.applied(&node.name, Verb::Configure);
-        let mut found = Vec::new();
-        for file in private {
-            let former = files(&applied).filter(|former| former.path == file.path && !former.append).last();
-            if former.is_some_and(|former| former.private_mode.is_some()) {
-                continue;
-            }
-
-            let was_readable = former.is_some_and(|former| former.mode.unwrap_or(MODE_DEFAULT) & READABLE_BY_ALL != 0);
-            let is_readable = match self.read_files(node, verb, &[&file.path]).await.as_deref() {
-                Ok([Some(present)]) => present.mode & READABLE_BY_ALL != 0,
-                // The node does not answer, or it gets another machine.
-                _ => was_readable,
-            };
-            if is_readable {
-                let path = &file.path;
-                found.push((
-                    format!("{path} has a secret and would become private, but all accounts can read it now"),
-                    HINT,
-                ));
-            }
+    let host = planned.answer.used_host();
+    let (mut private, mut unknown) = (Vec::new(), Vec::new());
+    for step in &planned.edit.next.steps {
+        if let StepKind::File(file) = &step.kind
+            && file.private_mode.is_some()
+            && file.owner.is_none()
+            && former.get(file.path.as_str()).is_none_or(|former| former.private_mode.is_none())
+        {
+            private.push(file.path.as_str());
+            unknown.extend((host.steps.get(step.id.as_str()) != Some(&Found::Missing)).then_some(file.path.as_str()));
         }
-        found
     }
-}
+    if private.is_empty() {
+        return Vec::new();
+    }
 
-fn files(steps: &[Step]) -> impl Iterator<Item = &FileStep> {
-    steps.iter().filter_map(|step| if let StepKind::File(file) = &step.kind { Some(file) } else { None })
+    let present = Respondent::of(config, prepared, node, planned.is_new).read_files(config, &unknown).await;
+    private.retain(|path| {
+        // The record decides if the node does not answer, or gets another machine.
+        let recorded = former.get(path).map(|former| former.mode.unwrap_or(MODE_DEFAULT));
+        let mode = present.as_ref().ok().and_then(|files| files.get(*path)).map(|file| file.mode).or(recorded);
+        mode.is_some_and(|mode| mode & READABLE_BY_ALL != 0)
+    });
+    let message = |path| format!("{path} has a secret and would become private, but all accounts can read it now");
+    private.into_iter().map(|path| (message(path), HINT)).collect()
 }

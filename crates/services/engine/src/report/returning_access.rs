@@ -7,7 +7,6 @@ use muster_api::access::Endings;
 use muster_cloudinit::{AccountField, Barred, Item, Step, StepKind, Withheld, ended_passwords, losing_access};
 use muster_types::NodeName;
 
-use super::file_changes::Comparison;
 use crate::compile::OtherAddresses;
 use crate::compile::{Compiled, DesiredNode};
 use crate::{Engine, Prepared};
@@ -34,13 +33,14 @@ impl Engine {
         later: &Compiled,
         prepared: &Prepared,
     ) -> Vec<(NodeName, ReturningAccess)> {
-        let comparisons = [earlier, later].map(|file| Comparison::new(self, file, prepared));
         // If the endings cannot be read, the plan asks about that access too.
         let ended = barred(&self.config.links.endings().unwrap_or_default());
         let mut found = Vec::new();
         for node in prepared.desired.iter().filter(|node| self.selects(&node.name)) {
-            let [old, new] =
-                comparisons.each_ref().map(|file| restricted(file.render(&node.name, 0).unwrap_or_default(), &ended));
+            let [old, new] = [earlier, later].map(|file| {
+                let rendered = prepared.edits.guess(file, &node.name);
+                restricted(rendered.map(|it| it.document.steps.clone()).unwrap_or_default(), &ended)
+            });
             let mut access = of_files(node, &old, &new);
             access.extend((&accounts(&old, &new) - &ended.accounts).into_iter().map(ReturningAccess::Account));
 
@@ -85,7 +85,8 @@ fn restricted(mut steps: Vec<Step>, barred: &Barred) -> Vec<Step> {
 
 fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {
     let mut users = &losing_access(earlier, later) | &ended_passwords(earlier, later, true);
-    let before: Vec<_> = earlier.iter().flat_map(Step::effects).collect();
+    let effects = earlier.iter().flat_map(Step::effects);
+    let before: BTreeMap<Item, _> = effects.map(|effect| (effect.item, effect.value)).collect();
     for effect in later.iter().flat_map(Step::effects) {
         let Item::Setting { user, field } = &effect.item else { continue };
         let value = effect.value.as_ref().map_or("", |value| value.expose().as_str());
@@ -93,8 +94,8 @@ fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {
             AccountField::Shell => value.ends_with("/nologin") || value.ends_with("/false"),
             field => *field == AccountField::Expiredate,
         };
-        let has_account = before.iter().any(|old| matches!(&old.item, Item::User(name) if name == user));
-        if restricts && has_account && !before.iter().any(|old| old.item == effect.item && old.value == effect.value) {
+        let has_account = before.contains_key(&Item::User(user.clone()));
+        if restricts && has_account && before.get(&effect.item) != Some(&effect.value) {
             users.insert(user.clone());
         }
     }

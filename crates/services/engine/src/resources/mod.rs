@@ -73,7 +73,6 @@ impl Engine {
         desired_state: &dyn DesiredState,
         mut prepared: Prepared,
     ) -> Result<Prepared, EngineError> {
-        prepared.systems = systems::observe(&self.config, &prepared).await;
         prepared.lasting_warnings = systems::check_plan(&prepared)?;
 
         prepared.warnings.extend(moves::hints(desired_state, &prepared));
@@ -95,7 +94,7 @@ impl Engine {
 
         let kept = configuration::kept_after(&self.config, &prepared, &changes);
         let known = configuration::kept_now(&self.config, &prepared.replies);
-        let (effects, reading) = (wording::effects(self, desired_state, &prepared), desired_state.reading());
+        let (effects, reading) = (wording::effects(&self.config, desired_state, &prepared), desired_state.reading());
         let plan = prepared.plan.with_changes(changes).with_clouds(clouds).with_kept(kept, &known);
         let plan = plan.with_hosts(&reading.hosts).with_effects(effects);
         let plan = plan.with_deleted_disks(|machine| !self.config.providers.of(machine).keeps_machines());

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use muster_cloudinit::edit::NodeEdit;
 use muster_cloudinit::{Step, StepKind};
 use muster_plan::Turn;
 use muster_recipe::AccessSpec;
@@ -23,8 +24,9 @@ const TRY_LIMIT: Duration = Duration::from_mins(2);
 /// Less than the minute after which a node undoes the settings.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(40);
 
-/// Whether two configurations differ in the files with such settings.
-pub(crate) fn differs(access: &[AccessSpec], [old, new]: [&[Step]; 2]) -> bool {
+/// Whether an edit changes the files with such settings.
+pub(crate) fn differs(access: &[AccessSpec], edit: &NodeEdit) -> bool {
+    let (old, new) = (edit.applied_steps(), &edit.next.steps);
     let content = |steps: &[Step], path: &String| {
         steps.iter().find_map(|step| match &step.kind {
             StepKind::File(file) if file.path == *path => Some(file.content.clone()),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_api::{ConfigPhase, REVOKED_PART, StatusReply};
 use muster_provider::{Machine, MachineState};
 use muster_store::NodeRecord;
-use muster_types::{ClusterName, GroupName, NodeName, Phase, Redacted, Timestamp};
+use muster_types::{ClusterName, GroupName, NodeName, Phase, Timestamp};
 
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, ask_agents};
@@ -13,7 +13,7 @@ use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
 use crate::inspect::ownership::{newest_generation, unrecorded_members};
 use crate::inspect::protection::may_be_protected;
 use crate::run::up::{Noted, note_cluster, record_moves};
-use crate::{Engine, EngineError, Overrides, expiry};
+use crate::{Engine, EngineError, Overrides, expiry, stored};
 
 /// The result of adopting a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,9 +150,10 @@ impl Engine {
         for node in &prepared.desired {
             let Some(record) = observation.records.get(&node.name) else { continue };
             let reply = prepared.replies.get(&node.name).and_then(|reply| reply.as_ref().ok());
-            let applied = reply.and_then(|reply| reply.config.as_ref()).map(|config| &config.hash);
+            let applied = reply.and_then(|reply| reply.config.as_ref()).map(|config| config.hash.as_str());
             let rendered = desired_state.render(&node.name, &prepared.known.members).ok();
-            let matching = rendered.filter(|rendered| record.document.is_none() && applied == Some(&rendered.hash));
+            let matching =
+                rendered.filter(|rendered| record.document.is_none() && applied == Some(rendered.document.hash()));
             // The next file may lack the recipe whose data is on the machine.
             let keep = record.keep || node.keep;
             // A physical machine that was taken over has no tag with its definition.
@@ -166,8 +167,7 @@ impl Engine {
 
             let mut record = NodeRecord { keep, machine_hash: machine_hash.clone(), ..record.clone() };
             if let Some(rendered) = matching {
-                record.document = Some(Redacted::new(rendered.document));
-                record.document_hash = Some(rendered.hash);
+                stored::set_applied(&mut record, &rendered.document);
             }
             let written = self.config.store.put_node(&record, hold.check()?).await;
             written.map_err(EngineError::store("record a node"))?;

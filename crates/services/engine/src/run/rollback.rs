@@ -7,7 +7,7 @@ use muster_spec::OnFailure;
 use muster_types::{GroupName, NodeName, Phase};
 
 use crate::events::Emitter;
-use crate::inspect::observe::{Observation, volumes_of};
+use crate::inspect::observe::{Observation, has_volumes};
 use crate::inspect::protection::is_protected;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
@@ -67,9 +67,7 @@ fn is_new(prepared: &Prepared, action: &Action) -> bool {
         Verb::Configure | Verb::Start | Verb::Replace => record.is_some_and(|record| {
             // A protected machine of an earlier run may have got data since.
             let mut desired = prepared.desired.iter().filter(|node| node.name == action.node);
-            record.document_hash.is_none()
-                && volumes_of(record).is_empty()
-                && !desired.any(|node| is_protected(record, node))
+            record.document_hash.is_none() && !has_volumes(record) && !desired.any(|node| is_protected(record, node))
         }),
         Verb::Keep | Verb::Remove => false,
     }

@@ -229,6 +229,8 @@ async fn execute(
 ) -> Result<Parts, EngineError> {
     let Prepared { plan, desired, mut observation, moves, mut known, overrides, is_partial, replies, vpn, .. } =
         prepared;
+    // The run renders each node again, with the real addresses.
+    drop(prepared.edits);
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }

@@ -31,7 +31,7 @@ fn render(version: u8) -> CloudConfig {
     let file = format!("cluster: lab\ngroups: {{ a: {{ recipe: tools, vars: {{ version: {version} }} }} }}");
     let compiled = compile_beside(&[("tools/recipe.yaml", RECIPE), ("tools/text", "text\n")], &file);
     let rendered = compiled.render(&name("a-1"), &members(&compiled)).expect("the recipe is valid");
-    parse_document(&rendered.document).expect("its document is valid")
+    parse_document(rendered.document.text()).expect("its document is valid")
 }
 
 #[test]

@@ -23,10 +23,10 @@ fn everything(compiled: &muster_engine::compile::Compiled) -> String {
     let mut text = String::new();
     for node in compiled.desired(&BTreeMap::new(), &BTreeMap::new()) {
         let rendered = rendered(compiled, node.name.as_str());
-        let document = muster_cloudinit::parse_document(&rendered.document).expect("it is cloud-config");
-        assert_eq!(document.warnings, Vec::new(), "{}", rendered.document);
+        let document = muster_cloudinit::parse_document(rendered.document.text()).expect("it is cloud-config");
+        assert_eq!(document.warnings, Vec::new(), "{}", rendered.document.text());
         text.extend([format!("=== {} on {} {:?} {:?}\n", node.name, node.provider, node.image, node.size)]);
-        text += &rendered.document;
+        text += rendered.document.text();
         for check in &rendered.checks {
             text.extend([format!("--- {:?} within {} ms\n", check.kind, check.timeout_ms)]);
         }
@@ -64,14 +64,18 @@ fn rendering_waits_for_the_addresses_that_templates_use_and_for_no_others() {
         members.0.get_mut(&name(node)).unwrap().addresses = vec![[10, 0, 0, last].into()];
     }
     let rendered = compiled.render(&name("web-2"), &members).unwrap();
-    assert!(rendered.document.contains("content: \"10.0.0.1 10.0.0.2 10.0.0.3\"\n"), "{}", rendered.document);
+    assert!(
+        rendered.document.text().contains("content: \"10.0.0.1 10.0.0.2 10.0.0.3\"\n"),
+        "{}",
+        rendered.document.text()
+    );
 }
 
 #[test]
 fn templates_say_whose_a_file_is_and_who_may_read_it() {
     let text = "cluster: demo\nvars: { mode: \"0600\", user: daemon }\ngroups:\n  web:\n    files:\n      /etc/key: { content: \
                 \"{{ node.name }}\", mode: \"{{ vars.mode }}\", owner: \"{{ vars.user }}\" }\n";
-    let document = rendered(&compiled(text), "web-1").document;
+    let document = rendered(&compiled(text), "web-1").document.text().to_owned();
     let expected = "    content: web-1\n    permissions: \"0600\"\n    owner: daemon\n";
     assert!(document.contains(expected), "{document}");
 }
@@ -83,11 +87,11 @@ fn rendering_is_repeatable_and_follows_its_input() {
     let first = compiled.render(&name("web-1"), &members).unwrap();
     assert_eq!(first, compiled.render(&name("web-1"), &members).unwrap());
     assert_eq!(first, example("quickstart.yaml").render(&name("web-1"), &members).unwrap());
-    assert_eq!(first.hash.len(), 64);
+    assert_eq!(first.document.hash().len(), 64);
     members.0.remove(&name("web-3"));
     let without = compiled.render(&name("web-1"), &members).unwrap();
-    assert_ne!(first.hash, without.hash);
-    assert!(!without.document.contains("web-3"));
+    assert_ne!(first.document.hash(), without.document.hash());
+    assert!(!without.document.text().contains("web-3"));
 }
 
 #[test]
@@ -96,7 +100,7 @@ fn nodes_are_listed_as_people_count() {
         "cluster: demo\ngroups:\n  web:\n    count: 11\n    files:\n      \
          /etc/names: \"{% for peer in group.nodes %}{{ peer.name }} {% endfor %}\"\n",
     );
-    let document = rendered(&compiled, "web-1").document;
+    let document = rendered(&compiled, "web-1").document.text().to_owned();
     assert!(document.contains("web-1 web-2 web-3 web-4 web-5 web-6 web-7 web-8 web-9 web-10 web-11 "), "{document}");
 }
 
@@ -158,7 +162,7 @@ fn one_whole_expression_keeps_its_type() {
     let rendered = rendered(&compiled, "web-1");
     let expected = "#cloud-config\nhostname: web-1\nmuster:\n  prune: true\npackages:\n  - curl\n  - jq\npackage_update: true\n\
                     final_message: at 8080\n";
-    assert_eq!(rendered.document, expected);
+    assert_eq!(rendered.document.text(), expected);
     let kinds: Vec<&CheckKind> = rendered.checks.iter().map(|check| &check.kind).collect();
     assert_eq!(kinds, [&CheckKind::Agent, &CheckKind::Port { port: 8080 }]);
 }
@@ -170,8 +174,8 @@ fn anchors_and_variables_are_merged() {
          vars: { db: { port: 2 }, list: [3] }\n    files: { /a: \"{{ vars.db.port }} {{ vars.db.user }} {{ vars.list }}\" }\n  \
          web:\n    <<: *like\n    vars: { db: { user: www } }\n",
     );
-    assert!(rendered(&compiled, "db-1").document.contains("content: \"2 app [3]\"\n"));
-    assert!(rendered(&compiled, "web-1").document.contains("content: \"1 www [1, 2]\"\n"));
+    assert!(rendered(&compiled, "db-1").document.text().contains("content: \"2 app [3]\"\n"));
+    assert!(rendered(&compiled, "web-1").document.text().contains("content: \"1 www [1, 2]\"\n"));
     assert!(
         compiled.desired(&BTreeMap::new(), &BTreeMap::new()).iter().all(|node| node.image.as_deref() == Some("host"))
     );
@@ -193,7 +197,7 @@ fn files_are_copied_or_rendered() {
                     encoding: b64\n  - path: /b\n    content: AJ+Slg==\n    encoding: b64\n    permissions: \"0600\"\n    \
                     owner: root\n  - path: /c\n    content: |\n      name = web-1\n  - path: /web-1\n    content: plain\n\
                     runcmd:\n  - echo 1\n";
-    assert_eq!(rendered(&compiled, "web-1").document, expected);
+    assert_eq!(rendered(&compiled, "web-1").document.text(), expected);
 }
 
 /// A recipe of two roles beside the cluster file.
@@ -299,8 +303,8 @@ fn machines_that_exist_are_handed_to_their_provider() {
     assert_eq!(settings[0], "host:\n  address: \"10.0.0.7\"\n  user: ops\n  port: 2222\n");
     assert_eq!(settings[1], "host:\n  address: cn8\n  user: root\n");
     assert_ne!(nodes[0].machine_hash, nodes[1].machine_hash);
-    assert!(rendered(&compiled, "web-1").document.contains("content: a4\n"));
-    assert!(rendered(&compiled, "web-2").document.contains("content: a0\n"));
+    assert!(rendered(&compiled, "web-1").document.text().contains("content: a4\n"));
+    assert!(rendered(&compiled, "web-2").document.text().contains("content: a0\n"));
 }
 
 #[test]
@@ -321,7 +325,7 @@ fn functions_look_up_nodes() {
             values: muster_engine::compile::NodeValues::default(),
         },
     );
-    let document = compiled.render(&name("web-1"), &members).unwrap().document;
+    let document = compiled.render(&name("web-1"), &members).unwrap().document.text().to_owned();
     for expected in [
         "content: 1.2.3.4 1.2.3.4 10.0.0.2 10.0.0.2\n".to_owned(),
         "content: 10.0.0.9 10.0.0.3\n".to_owned(),
@@ -335,7 +339,7 @@ fn functions_look_up_nodes() {
 #[test]
 fn a_host_name_that_is_given_stays() {
     let compiled = compiled("cluster: demo\ngroups:\n  web: { cloud_init: { hostname: www } }\n");
-    assert_eq!(rendered(&compiled, "web-1").document, "#cloud-config\nmuster:\n  prune: true\nhostname: www\n");
+    assert_eq!(rendered(&compiled, "web-1").document.text(), "#cloud-config\nmuster:\n  prune: true\nhostname: www\n");
     let empty = Members::default();
     assert!(matches!(compiled.render(&name("web-1"), &empty), Err(RenderFault::Bad(_))));
 }

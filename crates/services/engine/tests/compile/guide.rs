@@ -44,10 +44,10 @@ fn the_whole_example_does_what_is_said() {
     for expected in
         ["listen 10.0.0.1:7000\n", "worker small-2 10.0.0.4 cpus=4 memory=3072\n", "lane fast big\n", "lane slow *\n"]
     {
-        assert!(head.document.contains(expected), "{expected}\n{}", head.document);
+        assert!(head.document.text().contains(expected), "{expected}\n{}", head.document.text());
     }
     assert!(head.follows && head.left_out.len() == 2);
-    assert!(rendered(&compiled, "big-1").document.contains("head 10.0.0.1:7000\n"));
+    assert!(rendered(&compiled, "big-1").document.text().contains("head 10.0.0.1:7000\n"));
     let drain = compiled.hooks(&"big-1".parse().unwrap(), muster_recipe::HookKind::Drain, &members).unwrap().remove(0);
     assert_eq!((drain.command.as_str(), drain.timeout.as_secs()), ("queue drain --wait big-1", 1800));
 }
@@ -88,7 +88,7 @@ fn templates_yield_what_their_page_says() {
         if path.is_empty() {
             let compiled = compiled(&text);
             assert_eq!(compiled.warnings, []);
-            let rendered = rendered(&compiled, "web-1").document;
+            let rendered = rendered(&compiled, "web-1").document.text().to_owned();
             document = muster_doc::parse(&mut SourceMap::default(), "document", &rendered).0.unwrap();
             continue;
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use muster_api::NodeFacts;
+use muster_cloudinit::Document;
 use muster_engine::DesiredState as _;
 use muster_engine::compile::{
     Compiled, FormerDefaults, KeptDefaults, NodeValues, Options, Retained, Source, compile_retaining, kept_in_document,
@@ -69,13 +70,17 @@ impl Checkout {
     }
 }
 
+fn parsed(text: &str) -> Document {
+    Document::parse(text).expect("a valid document")
+}
+
 fn document(file: &Compiled, node: &str) -> String {
     let mut joined = members(file);
     for member in joined.0.values_mut() {
         member.facts = Some(NodeFacts::default());
         member.values = NodeValues::placeholders("value");
     }
-    file.render(&name(node), &joined).expect("all nodes have joined").document
+    file.render(&name(node), &joined).expect("all nodes have joined").document.text().to_owned()
 }
 
 fn values(entries: &[(&str, &str)]) -> KeptDefaults {
@@ -121,7 +126,10 @@ groups:
     let openings = |text: &str, kept: &KeptDefaults| {
         let file = checkout.compile(text, kept);
         let (master, worker) = (document(&file, "master-1"), document(&file, "worker-1"));
-        assert_eq!((kept_in_document(&master), kept_in_document(&worker)), (values(&[]), values(&[])));
+        assert_eq!(
+            (kept_in_document(&parsed(&master)), kept_in_document(&parsed(&worker))),
+            (values(&[]), values(&[]))
+        );
         let opens_redis = master.lines().any(|line| line.contains("dport") && line.contains("6379"));
         [opens_redis, master.contains("--cqueue-anyone"), worker.contains("worker --user root")]
     };
@@ -169,7 +177,10 @@ fn a_kept_value_stands_until_the_file_names_another_for_all_nodes() {
     let file = checkout.compile(APP, &kept);
     assert!(document(&file, "a-1").contains("echo old 1"));
     assert!(document(&file, "b-1").contains("echo old 2"));
-    assert_eq!(kept_in_document(&document(&file, "b-1")), values(&[("app/mode", "old"), ("app/back/size", "2")]));
+    assert_eq!(
+        kept_in_document(&parsed(&document(&file, "b-1"))),
+        values(&[("app/mode", "old"), ("app/back/size", "2")])
+    );
 
     let keeps_mode = |text: &str| checkout.compile(text, &kept).kept_defaults.contains_key("app/mode");
     assert!(keeps_mode(&format!("{APP}vars: {{ mode: old }}")));
@@ -210,7 +221,7 @@ fn the_documents_of_nodes_tell_their_values_whatever_the_file_says_now() {
     let newer = document(&compiled(SLURM), "compute-1");
     for text in [SLURM.to_owned(), format!("edition: 2027\n{SLURM}")] {
         let former = checkout.compile(&text, &values(&[])).former_defaults;
-        assert_eq!(former.of_documents(&[&older]), of_slurm());
-        assert_eq!(former.of_documents(&[&newer]), values(&[]));
+        assert_eq!(former.of_documents(&[&parsed(&older)]), of_slurm());
+        assert_eq!(former.of_documents(&[&parsed(&newer)]), values(&[]));
     }
 }

@@ -48,7 +48,7 @@ fn good(result: Result<Compiled, Rejected>) -> Compiled {
 
 fn document(compiled: &Compiled, node: &str) -> String {
     let node = NodeName::new(node).expect("a name");
-    compiled.render(&node, &members(compiled)).expect("a document").document
+    compiled.render(&node, &members(compiled)).expect("a document").document.text().to_owned()
 }
 
 fn messages(result: Result<Compiled, Rejected>) -> Vec<String> {

@@ -12,7 +12,7 @@ const KEYS: &str = "units: { app: {} }, \
     filesystems: { /srv: { device: LABEL=data } }, users: { app: {} }, packages: [{ name: app, version: 1 }]";
 
 fn steps(compiled: &Compiled, node: &str) -> Vec<Step> {
-    parse_document(&rendered(compiled, node).document)
+    parse_document(rendered(compiled, node).document.text())
         .expect("it is valid")
         .steps
         .into_iter()

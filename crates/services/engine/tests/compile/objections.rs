@@ -149,7 +149,7 @@ fn moving_a_secret_to_env_replaces_no_machine() {
     let folder = project();
     let document = |command: &str| {
         let compiled = compile(&folder, &format!("cloud_init: {{ runcmd: [date, {command}, uptime] }}"));
-        parse_document(&rendered(&compiled, "web-1").document).unwrap()
+        parse_document(rendered(&compiled, "web-1").document.text()).unwrap()
     };
     let change = diff(&document("'login SECRET'"), &document("{ command: login, env: { PIN: 'SECRET' } }"));
     assert!(matches!(&change, Change::Converge(steps) if steps.len() == 1), "{change:?}");

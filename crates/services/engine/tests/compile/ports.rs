@@ -33,7 +33,7 @@ fn rendered(compiled: &Compiled, node: &str) -> Rendered {
 }
 
 fn filter(compiled: &Compiled, node: &str) -> Option<PortFilter> {
-    let document = parse_document(&rendered(compiled, node).document).expect("a valid document");
+    let document = parse_document(rendered(compiled, node).document.text()).expect("a valid document");
     document.steps.into_iter().find_map(|step| match step.kind {
         StepKind::File(file) if file.path == FILE => serde_json::from_slice(&file.content).ok(),
         _ => None,
@@ -82,7 +82,7 @@ fn the_filter_admits_all_nodes_and_comes_before_packages() {
     assert_eq!(filter(&file, "other-1"), None);
     assert_eq!(file.open_ports(), []);
 
-    let steps = parse_document(&rendered(&file, "monitor-1").document).unwrap().steps;
+    let steps = parse_document(rendered(&file, "monitor-1").document.text()).unwrap().steps;
     let position = |id: &str| steps.iter().position(|step| step.id.as_str().contains(id)).expect(id);
     assert!(position(FILE) < position("ensure[muster-port-filter]"));
     assert!(position("ensure[muster-port-filter]") < position("packages"));
@@ -105,7 +105,7 @@ fn the_filter_admits_the_address_from_which_a_node_connects() {
         member.values = NodeValues::placeholders("value");
     }
 
-    let document = file.render(&name("monitor-1"), &joined).unwrap().document;
+    let document = file.render(&name("monitor-1"), &joined).unwrap().document.text().to_owned();
     assert_eq!(
         ["10.0.0.50", "10.0.0.99", "172.17.0.1"].map(|address| document.contains(address)),
         [true, false, false]
@@ -171,7 +171,9 @@ fn the_sources_of_baseline_count_as_admitted() {
     }
 
     let admitted = on_hosts(&file("admit: [{ port: 11211, from: 192.0.2.0/24 }]", ""));
-    assert!(rendered(&admitted, "a-1").document.contains("192.0.2.0/24 meta l4proto { tcp, udp } th dport 11211"));
+    assert!(
+        rendered(&admitted, "a-1").document.text().contains("192.0.2.0/24 meta l4proto { tcp, udp } th dport 11211")
+    );
 }
 
 #[test]

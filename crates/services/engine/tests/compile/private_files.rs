@@ -56,7 +56,7 @@ fn shop() -> Compiled {
 }
 
 fn private_files(compiled: &Compiled) -> BTreeMap<String, u32> {
-    let document = parse_document(&rendered(compiled, "web-1").document).expect("a valid document");
+    let document = parse_document(rendered(compiled, "web-1").document.text()).expect("a valid document");
     assert_eq!(document.warnings, []);
     let files = document.steps.into_iter().filter_map(|step| {
         let StepKind::File(file) = step.kind else { return None };
@@ -81,7 +81,7 @@ fn the_same_files_are_private_whatever_the_values_of_the_secrets() {
 
 #[test]
 fn adopted_nodes_with_readable_files_keep_their_documents() {
-    let documents = |compiled: &Compiled| [(name("web-1"), Redacted::new(rendered(compiled, "web-1").document))].into();
+    let documents = |compiled: &Compiled| [(name("web-1"), rendered(compiled, "web-1").document)].into();
     let mut stored = shop();
     stored.has_private_files = false;
     assert_eq!(private_files(&stored), BTreeMap::new());
@@ -89,7 +89,7 @@ fn adopted_nodes_with_readable_files_keep_their_documents() {
     for nodes in [shop(), stored] {
         let mut adopted = shop();
         adopted.keep_readable_files(&documents(&nodes));
-        assert_eq!(rendered(&adopted, "web-1").hash, rendered(&nodes, "web-1").hash);
+        assert_eq!(rendered(&adopted, "web-1").document.hash(), rendered(&nodes, "web-1").document.hash());
     }
 }
 

@@ -79,8 +79,8 @@ fn parts_become_a_cloud_config() {
     let mut compiled = queue(TWO);
     let password = "correct horse".to_owned();
     compiled.give_secrets(Secrets::from_iter([("queue/password".to_owned(), Redacted::new(password))]));
-    let mut text = rendered(&compiled, "top-1").document;
-    text += &rendered(&compiled, "low-2").document;
+    let mut text = rendered(&compiled, "top-1").document.text().to_owned();
+    text += rendered(&compiled, "low-2").document.text();
     insta::assert_snapshot!(text);
     let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     let packages: Vec<Vec<&str>> =
@@ -95,9 +95,9 @@ fn parts_become_a_cloud_config() {
 fn variables_switch_files_reloads_and_folders() {
     let off = queue(TWO);
     let on = queue(&format!("vars: {{ home: true, prolog: \"echo hi\" }}\n{TWO}"));
-    let document = rendered(&on, "low-1").document;
+    let document = rendered(&on, "low-1").document.text().to_owned();
     assert!(document.contains("path: /etc/prolog\n") && document.contains("command: restart prolog\n"), "{document}");
-    let document = rendered(&off, "low-1").document;
+    let document = rendered(&off, "low-1").document.text().to_owned();
     assert!(!document.contains("prolog"), "{document}");
     let nodes = |compiled: &Compiled| compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     assert_eq!(nodes(&on)[0].shared_folders, BTreeSet::from(["/home".into(), "/srv/data".into()]));
@@ -112,7 +112,7 @@ fn templates_see_complete_items() {
     let compiled = queue(&format!(
         "vars: {{ lanes: [{{ name: a, groups: [low, top] }}, {{ name: b, depth: 7 }}], port: 80 }}\n{TWO}"
     ));
-    let document = rendered(&compiled, "top-1").document;
+    let document = rendered(&compiled, "top-1").document.text().to_owned();
     let key = "0".repeat(32);
     assert!(document.contains(&format!("port 80 key {key}\n      a low+top 3\n      b  7\n")), "{document}");
 }
@@ -130,9 +130,11 @@ fn secrets_are_seen_by_their_recipe_alone_and_by_nobody_else() {
         .map(|name| (name.to_owned(), Redacted::new(format!("hush-{name}"))));
     compiled.give_secrets(Secrets::from_iter(secrets));
     let real = rendered(&compiled, "top-1");
-    assert!(real.document.contains("key hush-queue/key\n") && real.document.contains("hush-queue/password"));
-    assert_ne!(real.hash, placeholder.hash);
-    let other = rendered(&compiled, "other-1").document;
+    assert!(
+        real.document.text().contains("key hush-queue/key\n") && real.document.text().contains("hush-queue/password")
+    );
+    assert_ne!(real.document.hash(), placeholder.document.hash());
+    let other = rendered(&compiled, "other-1").document.text().to_owned();
     assert!(other.contains("content: 0\n"), "{other}");
     assert_eq!(compiled.secrets().len(), 2);
     assert!(!format!("{compiled:?}").contains("hush"));
@@ -253,6 +255,6 @@ fn a_recipe_beside_the_file_wins() {
         &[("hello/recipe.yaml", recipe), ("hello/a", "mine\n")],
         "cluster: demo\ngroups: { web: { recipe: hello } }\n",
     );
-    let document = rendered(&compiled, "web-1").document;
+    let document = rendered(&compiled, "web-1").document.text().to_owned();
     assert!(document.contains("/etc/mine") && !document.contains("/etc/hello"), "{document}");
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_cloudinit::Document;
 use muster_engine::compile::{Compiled, Members, NodeValues};
 use muster_engine::recover_values;
 use muster_pki::Secrets;
-use muster_types::{NodeName, Redacted};
+use muster_types::NodeName;
 
 use super::common::{compiled, members};
 
@@ -21,8 +22,8 @@ const GROUPS: [&str; 9] = [
     "a: { recipe: slurm/head }, b: { recipe: slurm/compute }",
 ];
 
-fn documents(compiled: &Compiled, members: &Members) -> BTreeMap<NodeName, Redacted<String>> {
-    let document = |node| Redacted::new(compiled.render(node, members).expect("it renders").document);
+fn documents(compiled: &Compiled, members: &Members) -> BTreeMap<NodeName, Document> {
+    let document = |node| compiled.render(node, members).expect("it renders").document;
     members.0.keys().map(|node| (node.clone(), document(node))).collect()
 }
 
@@ -44,7 +45,7 @@ fn nodes_keep_every_line_with_the_recovered_secrets() {
         compiled.give_secrets(recovered.secrets.into_iter().collect());
         for (node, after) in documents(&compiled, &members) {
             // The certificate of a new CA is added to the old one.
-            let missing = before[&node].expose().lines().find(|line| !after.expose().contains(line));
+            let missing = before[&node].text().lines().find(|line| !after.text().contains(line));
             assert_eq!(missing, None, "{groups}");
             assert!(after == before[&node] || !recovered.succeeded.is_empty(), "{groups}");
         }

@@ -34,7 +34,7 @@ fn members_are_the_nodes_that_have_joined() {
     let compiled = pair();
     let mut members = members(&compiled);
     let none = compiled.render(&name("top-1"), &members).unwrap();
-    assert!(none.follows && none.document.contains("content: |\n      1 0\n"), "{}", none.document);
+    assert!(none.follows && none.document.text().contains("content: |\n      1 0\n"), "{}", none.document.text());
     assert_eq!(names(&none.left_out), ["large-1", "small-1", "small-2"]);
     join(&mut members, "small-2", 4);
     join(&mut members, "large-1", 64);
@@ -45,8 +45,8 @@ fn members_are_the_nodes_that_have_joined() {
     assert_eq!(names(&some.left_out), ["small-1"]);
     let expected =
         "small-2 10.0.0.3 4 3072 3221225472 x86_64\n      large-1 10.0.0.4 64 3072 3221225472 x86_64\n      1 0\n";
-    assert!(some.document.contains(expected), "{}", some.document);
-    assert_ne!(none.hash, some.hash);
+    assert!(some.document.text().contains(expected), "{}", some.document.text());
+    assert_ne!(none.document.hash(), some.document.hash());
     let other = compiled.render(&name("other-1"), &members).unwrap();
     assert!(!other.follows && other.left_out.is_empty());
 }
@@ -61,7 +61,7 @@ fn facts_of_a_node_are_waited_for_where_it_is_asked_for_by_name() {
     let Err(RenderFault::Waiting(missing)) = compiled.render(&name("web-1"), &members) else { panic!("it must wait") };
     assert_eq!(names(&missing), ["db-1"]);
     join(&mut members, "db-1", 2);
-    assert!(compiled.render(&name("web-1"), &members).unwrap().document.contains("content: \"2 8\"\n"));
+    assert!(compiled.render(&name("web-1"), &members).unwrap().document.text().contains("content: \"2 8\"\n"));
 }
 
 #[test]
@@ -75,7 +75,12 @@ fn members_of_a_group_and_no_circle_by_them() {
     join(&mut members, "web-1", 1);
     join(&mut members, "web-2", 1);
     assert!(
-        compiled.render(&name("head-1"), &members).unwrap().document.contains("content: \"10.0.0.2,10.0.0.3 2\"\n")
+        compiled
+            .render(&name("head-1"), &members)
+            .unwrap()
+            .document
+            .text()
+            .contains("content: \"10.0.0.2,10.0.0.3 2\"\n")
     );
 }
 

@@ -53,7 +53,7 @@ fn built_in_recipes_keep_the_machine_hashes_and_boot_commands_of_the_release() {
                         .0
                         .insert(name.clone(), Member { facts: Some(NodeFacts::default()), values, ..member.clone() });
                 }
-                let document = cluster.render(&node.name, &joined).unwrap().document;
+                let document = cluster.render(&node.name, &joined).unwrap().document.text().to_owned();
                 let tree = muster_doc::parse(&mut SourceMap::default(), "document", &document).0.unwrap();
                 let commands = tree.get("bootcmd").and_then(Tree::as_seq).unwrap();
                 assert_eq!(commands[0].as_str(), Some(GISLAB_BOOT));

@@ -16,7 +16,7 @@ fn a_hundred_nodes_that_list_a_hundred_peers() {
     let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     let start = Instant::now();
     let bytes: usize =
-        nodes.iter().map(|node| compiled.render(&node.name, &members).expect("it renders").document.len()).sum();
+        nodes.iter().map(|node| compiled.render(&node.name, &members).expect("it renders").document.text().len()).sum();
     let took = start.elapsed();
     assert!(bytes > 100 * 100 * "web-1 10.0.0.1".len());
     assert!(took < LIMIT, "rendering took {took:?}");

@@ -17,7 +17,7 @@ fn with_cloud_config(name: &str, text: &str) -> Result<Compiled, Vec<Diagnostic>
 }
 
 fn document(compiled: &Compiled) -> Tree {
-    parse(&mut SourceMap::default(), "document", &rendered(compiled, "web-1").document).0.expect("a document")
+    parse(&mut SourceMap::default(), "document", rendered(compiled, "web-1").document.text()).0.expect("a document")
 }
 
 fn commands(compiled: &Compiled) -> Vec<String> {

@@ -14,7 +14,7 @@ fn cluster(top: &str, template: &str) -> String {
 }
 
 fn content(compiled: &Compiled) -> String {
-    let steps = parse_document(&rendered(compiled, "web-1").document).expect("it is valid").steps;
+    let steps = parse_document(rendered(compiled, "web-1").document.text()).expect("it is valid").steps;
     let StepKind::File(file) = &steps[0].kind else { panic!("{steps:?}") };
     String::from_utf8_lossy(&file.content).into_owned()
 }

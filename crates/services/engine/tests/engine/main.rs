@@ -30,4 +30,5 @@ mod shared_files;
 mod sim;
 mod status;
 mod support;
+mod unreadable_records;
 mod up;

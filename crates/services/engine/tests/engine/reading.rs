@@ -16,7 +16,6 @@ use muster_plan::{Plan, Verb};
 use muster_provider::Factory;
 use muster_store::Store as _;
 use muster_types::{ClusterName, GroupName, NodeName};
-use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use crate::occopus::Fake;
@@ -120,9 +119,8 @@ impl DesiredState for Before<'_> {
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {
-        let digest = Sha256::digest(self.document);
-        let hash = digest.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"));
-        Ok(Rendered { document: self.document.to_owned(), hash, ..self.compiled.render(node, members)? })
+        let document = muster_cloudinit::Document::parse(self.document).unwrap();
+        Ok(Rendered { document, ..self.compiled.render(node, members)? })
     }
 }
 

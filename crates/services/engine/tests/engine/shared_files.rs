@@ -46,8 +46,8 @@ impl DesiredState for WithShare {
         let files = if self.writers.contains(&node.as_str()) { "{path: /share/a, content: a}" } else { "" };
         let document =
             format!("muster: {{prune: true}}\nmounts: [['server:/share', /share, nfs]]\nwrite_files: [{files}]\n");
-        let hash = muster_cloudinit::document_hash(&document);
-        Ok(Rendered { document, hash, ..self.nodes.render(node, members)? })
+        let document = muster_cloudinit::Document::parse(&document).unwrap();
+        Ok(Rendered { document, ..self.nodes.render(node, members)? })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_cloudinit::{StepKind, parse_document};
+use muster_engine::stored;
 use muster_store::NodeRecord;
 use muster_types::{ClientToken, NodeName};
 
@@ -64,12 +64,9 @@ impl Snapshot {
 
 /// Leaves out the files that Muster generates to run the steps of recipes.
 fn configured_files(record: &NodeRecord) -> Result<BTreeSet<String>, String> {
-    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
+    let document = record.document.as_ref().and_then(stored::read);
     let document = document.ok_or_else(|| format!("the configuration of {} is not known", record.name))?;
-    let paths = document.steps.into_iter().filter_map(|step| match step.kind {
-        StepKind::File(file) => Some(file.path),
-        _ => None,
-    });
+    let paths = document.files().map(|file| file.path.clone());
     Ok(paths.filter(|path| !path.starts_with("/etc/muster/")).collect())
 }
 

@@ -14,7 +14,7 @@ use muster_provider::{
     Account, ClaimedHosts, ExistingHosts, Handover, MachineBatch, NetworkBoot, ProviderError, SnapshotAction, Snapshots,
 };
 use muster_store::{ClusterRecord, NodeRecord, StoreError};
-use muster_types::{ClusterName, KeptItem, MachineId, NodeName, Redacted};
+use muster_types::{ClusterName, KeptItem, MachineId, NodeName};
 use muster_volume::{Report, Step};
 
 use super::DirectGoal::{self, Adjust, Admit, Adopt, Revert, Revoke, Sweep};
@@ -118,7 +118,7 @@ impl Permit {
         compiled: &mut Compiled,
         known: &Secrets,
         missing: &BTreeSet<String>,
-        applied: &BTreeMap<NodeName, Redacted<String>>,
+        applied: &BTreeMap<NodeName, muster_cloudinit::Document>,
     ) -> Result<Recovered, EngineError> {
         self.require(&[Adopt]);
         engine.recover(compiled, known, missing, applied).await

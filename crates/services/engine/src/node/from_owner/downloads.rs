@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use muster_cloudinit::{Pin, Source, Step, StepKind, parse_document};
+use muster_cloudinit::{Document, Pin, Source, Step, StepKind};
 use muster_program::{Program, Room, RunError};
 use muster_types::Phase;
 use sha2::{Digest as _, Sha256};
@@ -34,9 +34,13 @@ pub(crate) fn offered(steps: &[Step]) -> BTreeSet<String> {
 }
 
 /// Returns whether the node has the step's source now. If not, the reason is a warning beside the node's own error.
-pub(crate) async fn send(node: &mut NodeRun<'_>, link: &dyn AgentLink, document: &str, id: &str) -> Result<bool, Stop> {
-    let step = parse_document(document).ok().and_then(|document| document.step(id).cloned());
-    let Some((source, limit)) = step.and_then(|step| Some((step.kind.source()?, step.timeout()))) else {
+pub(crate) async fn send(
+    node: &mut NodeRun<'_>,
+    link: &dyn AgentLink,
+    document: &Document,
+    id: &str,
+) -> Result<bool, Stop> {
+    let Some((source, limit)) = document.step(id).and_then(|step| Some((step.kind.source()?, step.timeout()))) else {
         return Ok(false);
     };
     node.run.hold.check()?;

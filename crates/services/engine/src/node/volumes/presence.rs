@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use muster_api::data::{Acceptance, DataReport, DataState, RESUME_DATA};
-use muster_cloudinit::{Purpose, StepHash, parse_document};
+use muster_cloudinit::{Document, Purpose, StepHash};
 use muster_plan::Verb;
 use muster_stdx::Backoff;
 use muster_types::Phase;
@@ -15,6 +15,7 @@ use crate::inspect::observe::volumes_of;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
+use crate::stored::{self, Applied};
 
 /// As long as systemd waits for a device at a boot.
 const MOUNT_WAIT: Duration = Duration::from_secs(90);
@@ -32,11 +33,12 @@ pub(crate) fn acceptance(node: &NodeRun<'_>) -> Option<Acceptance> {
 /// Refuses a configuration that cannot bring missing data back. The agent would refuse it too, but a node that is left
 /// untouched recovers by itself.
 pub(crate) async fn require_data(node: &mut NodeRun<'_>, rendered: &Rendered) -> Result<(), Stop> {
-    let Some(applied) = &node.record.document else { return Ok(()) };
-    if rendered.origins.data.is_empty()
-        || acceptance(node).is_some()
-        || disk_steps(applied.expose()) != disk_steps(&rendered.document)
-    {
+    if rendered.origins.data.is_empty() || acceptance(node).is_some() {
+        return Ok(());
+    }
+    // If the former mounts are unknown, the new ones may bring the data back, so the agent decides.
+    let Applied::Known(applied) = stored::applied(&node.record) else { return Ok(()) };
+    if disk_steps(applied) != disk_steps(&rendered.document) {
         return Ok(());
     }
     let Some(report) = resume(node).await? else { return Ok(()) };
@@ -96,7 +98,10 @@ async fn resume(node: &NodeRun<'_>) -> Result<Option<DataReport>, Stop> {
 }
 
 /// The steps that decide what is mounted.
-fn disk_steps(document: &str) -> BTreeSet<StepHash> {
-    let steps = parse_document(document).unwrap_or_default().steps.into_iter();
-    steps.filter(|step| matches!(step.purpose(), Purpose::Mount | Purpose::BootCommand)).map(|step| step.hash).collect()
+fn disk_steps(document: &Document) -> BTreeSet<&StepHash> {
+    let steps = document.steps.iter();
+    steps
+        .filter(|step| matches!(step.purpose(), Purpose::Mount | Purpose::BootCommand))
+        .map(|step| &step.hash)
+        .collect()
 }

@@ -2,7 +2,7 @@
 
 use muster_types::NodeName;
 
-use super::edit::Edit;
+use super::checked_change::CheckedChange;
 use super::finding::Finding;
 pub(crate) use super::script::Scope;
 use super::script::Script;
@@ -20,16 +20,16 @@ pub(crate) struct Examiner<'a> {
 }
 
 /// Whether the edit concerns any check or validator.
-pub(crate) fn is_needed(edit: &Edit) -> bool {
-    edit.checked_recipes().next().is_some()
-        || edit.returning_recipes().next().is_some()
-        || !edit.validated_paths().is_empty()
+pub(crate) fn is_needed(change: &CheckedChange) -> bool {
+    change.checked_recipes().next().is_some()
+        || change.returning_recipes().next().is_some()
+        || !change.validated_paths().is_empty()
 }
 
 impl Examiner<'_> {
     /// Returns no finding only if every command has ended without an objection.
-    pub(crate) async fn examine(&self, edit: &Edit, scope: Scope) -> Vec<Finding> {
-        let Some(script) = Script::new(self.node, edit, scope) else { return Vec::new() };
+    pub(crate) async fn examine(&self, change: &CheckedChange, scope: Scope) -> Vec<Finding> {
+        let Some(script) = Script::new(self.node, change, scope) else { return Vec::new() };
         let answer = NodeScript::secret(&script.text(), script.timeout()).stdout(self.access).await;
         let answer = answer.map_err(|error| match error {
             ScriptError::Failed { reason } => format!("it cannot run: {reason}"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use muster_types::ResourceKind;
 
-use super::edit::{Before, Edit};
+use super::checked_change::{Before, CheckedChange};
 use super::examination::{Examiner, Scope};
 use super::finding::{Finding, Verdict};
 use super::recorded_vars;
@@ -22,7 +22,7 @@ use crate::run::retry::Tries;
 pub(super) struct Gate<'a> {
     link: &'a Arc<dyn AgentLink>,
     rendered: &'a Rendered,
-    pub(super) edit: Edit,
+    pub(super) change: CheckedChange,
 }
 
 /// Returns when the node may apply the document. It may have applied the part that its validators need.
@@ -38,7 +38,8 @@ pub(crate) fn record_vars(node: &mut NodeRun<'_>) -> bool {
         return false;
     }
     let rendered = node.run.state.with_members(|members| node.run.desired_state.render(node.name(), members));
-    let current = rendered.ok().filter(|rendered| node.record.document_hash.as_ref() == Some(&rendered.hash));
+    let current =
+        rendered.ok().filter(|rendered| node.record.document_hash.as_deref() == Some(rendered.document.hash()));
     current.is_some_and(|rendered| recorded_vars::add(&mut node.record, &rendered))
 }
 
@@ -52,7 +53,7 @@ impl<'a> Gate<'a> {
             fails_health_checks: !node.action.failing.is_empty(),
             is_rollback: node.run.desired_state.is_rollback(),
         };
-        Some(Self { link, rendered, edit: Edit::new(before, rendered)? })
+        Some(Self { link, rendered, change: CheckedChange::of_document(before, rendered)? })
     }
 
     /// Returns the findings of validators that a part of the document may still end.
@@ -67,7 +68,7 @@ impl<'a> Gate<'a> {
             return Err(self.stop(node, fault));
         }
 
-        let has_stage = stages::before_files(&self.edit).or_else(|| self.before_reloads(node, &findings)).is_some();
+        let has_stage = stages::before_files(&self.change).or_else(|| self.before_reloads(node, &findings)).is_some();
         if findings.iter().all(|finding| has_stage && finding.is_about_file()) {
             return Ok(findings);
         }
@@ -76,7 +77,7 @@ impl<'a> Gate<'a> {
 
     pub(super) async fn validate(&self, node: &mut NodeRun<'_>, mut findings: Vec<Finding>) -> Result<(), Stop> {
         if !findings.is_empty()
-            && let Some(held) = stages::before_files(&self.edit)
+            && let Some(held) = stages::before_files(&self.change)
         {
             self.apply_without(node, held).await?;
             findings = self.objections(node, Scope::Validators).await;
@@ -104,16 +105,16 @@ impl<'a> Gate<'a> {
     }
 
     fn before_reloads(&self, node: &NodeRun<'_>, findings: &[Finding]) -> Option<Held> {
-        stages::before_reloads(&self.edit, findings, node.desired.and_then(host_of).is_some())
+        stages::before_reloads(&self.change, findings, node.desired.and_then(host_of).is_some())
     }
 
     async fn objections(&self, node: &NodeRun<'_>, scope: Scope) -> Vec<Finding> {
         let access = Access::Agent(&**self.link);
         let examiner = Examiner { node: node.name(), access, redactor: &node.run.emitter.redactor };
-        let mut findings = examiner.examine(&self.edit, scope).await;
+        let mut findings = examiner.examine(&self.change, scope).await;
         findings.retain(|finding| finding.verdict != Verdict::Warning);
         // A first configuration is never reverted.
-        findings.retain(|finding| !(self.edit.is_first && finding.verdict == Verdict::Irreversible));
+        findings.retain(|finding| !(self.change.is_first && finding.verdict == Verdict::Irreversible));
         findings.retain(|finding| !finding.is_approved(node.name(), node.run.changes));
         findings
     }
@@ -133,7 +134,7 @@ impl<'a> Gate<'a> {
     pub(super) fn stop(&self, node: &mut NodeRun<'_>, fault: Fault) -> Stop {
         // Neither another try nor another machine may get around a refusal.
         node.tries = Tries::new(None);
-        let is_untouched = !node.tally.has_staged && node.tally.applied == 0 && !self.edit.is_first;
+        let is_untouched = !node.tally.has_staged && node.tally.applied == 0 && !self.change.is_first;
         Fault { is_untouched, ..fault }.into()
     }
 }

@@ -1,7 +1,7 @@
 //! Lets recipes and validators judge the change of a node, in the plan and again in the run; see
 //! `docs/decisions/0112-recipes-take-part-in-the-plan.md`.
 
-pub(crate) mod edit;
+pub(crate) mod checked_change;
 pub(crate) mod examination;
 pub(crate) mod finding;
 pub(crate) mod gate;

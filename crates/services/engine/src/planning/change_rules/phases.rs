@@ -67,7 +67,7 @@ async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<
     };
     let findings = gate.check(node).await?;
     gate.validate(node, findings).await?;
-    gate.apply_without(node, stages::only_files(&gate.edit)).await
+    gate.apply_without(node, stages::only_files(&gate.change)).await
 }
 
 async fn end_phase(

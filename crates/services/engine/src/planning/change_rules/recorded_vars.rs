@@ -38,7 +38,11 @@ pub(super) fn of_document(record: &NodeRecord, hash: &str) -> Option<BTreeMap<St
 /// Keeps the variables of the recorded document, and adds these. Returns whether the record has changed.
 pub(crate) fn add(record: &mut NodeRecord, rendered: &Rendered) -> bool {
     let recipes = rendered.origins.rules.recipes.iter().map(|(name, rules)| (name.clone(), rules.vars.clone()));
-    let new = Entry { document: rendered.hash.clone(), recipes: recipes.collect(), installed: with_checks(rendered) };
+    let new = Entry {
+        document: rendered.document.hash().to_owned(),
+        recipes: recipes.collect(),
+        installed: with_checks(rendered),
+    };
     let mut entries = entries(record);
     if new.recipes.is_empty() || entries.contains(&new) {
         return false;

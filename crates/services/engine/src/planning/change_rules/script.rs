@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use muster_cloudinit::StepKind;
-use muster_cloudinit::{FileStep, Step};
+use muster_cloudinit::{FileStep, Step, StepKind};
 use muster_store::NodeRecord;
 use muster_sys::SEARCH_PATH;
 use muster_types::shell::quote;
 use muster_types::{NodeName, Redacted};
 
-use super::edit::{Before, Edit, file_of};
+use super::checked_change::{Before, CheckedChange, file_of};
 use super::finding::Subject;
 use super::recorded_vars::InstalledRecipe;
-use crate::compile::Rendered;
+use crate::planning::edits::PlannedEdit;
 
 const FUNCTIONS: &str = include_str!("examine.sh");
 const VALIDATOR_TIMEOUT_S: u64 = 60;
@@ -61,11 +60,12 @@ pub(super) struct Script {
     timeouts_s: u64,
 }
 
-/// A script that succeeds if the checks of the recipes allow the way back from `new` to the recorded document. Its last
-/// line says why they do not. `None` if no check is concerned.
-pub(crate) fn revert_script(record: &NodeRecord, new: &Rendered) -> Option<Redacted<String>> {
-    let edit = Edit::new(Before { record: Some(record), ..Before::default() }, new)?;
-    let script = Script::new(&record.name, &edit, Scope::Revert)?;
+/// A script that succeeds if the checks of the recipes allow the way back to the recorded document. Its last line
+/// says why they do not. `None` if no check is concerned.
+pub(crate) fn revert_script(record: &NodeRecord, planned: &PlannedEdit) -> Option<Redacted<String>> {
+    let before = Before { record: Some(record), ..Before::default() };
+    let change = CheckedChange::new(before, &planned.rendered, &planned.from_record)?;
+    let script = Script::new(&record.name, &change, Scope::Revert)?;
     let count = script.subjects.len();
     let text = format!("{} 2>/dev/null | awk -v count={count} {}\n", script.text().expose(), quote(REVERT_VERDICT));
     Some(Redacted::new(text))
@@ -73,42 +73,44 @@ pub(crate) fn revert_script(record: &NodeRecord, new: &Rendered) -> Option<Redac
 
 impl Script {
     /// `None` if nothing has to run.
-    pub(super) fn new(node: &NodeName, edit: &Edit, scope: Scope) -> Option<Self> {
+    pub(super) fn new(node: &NodeName, change: &CheckedChange, scope: Scope) -> Option<Self> {
         let recipes: Vec<&String> = match scope {
-            Scope::Everything => edit.checked_recipes().map(|(name, _)| name).collect(),
-            Scope::Revert => edit.checked_recipes().map(|(name, _)| name).filter(|name| edit.has_had(name)).collect(),
+            Scope::Everything => change.checked_recipes().map(|(name, _)| name).collect(),
+            Scope::Revert => {
+                change.checked_recipes().map(|(name, _)| name).filter(|name| change.has_had(name)).collect()
+            }
             Scope::Validators | Scope::InstalledFiles => Vec::new(),
         };
-        let paths = if scope == Scope::Revert { Vec::new() } else { edit.validated_paths() };
-        let returning: Vec<_> = edit.returning_recipes().filter(|_| scope == Scope::Everything).collect();
+        let paths = if scope == Scope::Revert { Vec::new() } else { change.validated_paths() };
+        let returning: Vec<_> = change.returning_recipes().filter(|_| scope == Scope::Everything).collect();
         if recipes.is_empty() && returning.is_empty() && paths.is_empty() {
             return None;
         }
 
         let mut script = Self { lines: Vec::new(), subjects: Vec::new(), timeouts_s: 0 };
         script.call("export", &[&format!("MUSTER_NODE={node}")]);
-        let changed = edit.changed_paths();
+        let changed = change.changed_paths();
         let list: String = changed.iter().flat_map(|path| [path.as_str(), "\n"]).collect();
         script.put("lists/changed", list.as_bytes());
 
         let asked = || recipes.iter().chain(returning.iter().map(|(recipe, _)| recipe));
-        let is_checked = |step: &&Step| asked().any(|recipe| edit.is_of(recipe, step));
-        for file in edit.old.steps.iter().filter(is_checked).filter_map(file_of).filter(|file| !file.append) {
+        let is_checked = |step: &&Step| asked().any(|recipe| change.is_of(recipe, step));
+        for file in change.old.steps.iter().filter(is_checked).filter_map(file_of).filter(|file| !file.append) {
             script.put(&format!("old/files{}", file.path), &file.content);
         }
-        let checked = edit.new.steps.iter().filter(is_checked).filter_map(file_of).map(|file| &file.path);
+        let checked = change.new.steps.iter().filter(is_checked).filter_map(file_of).map(|file| &file.path);
         for path in checked.chain(changed).chain(paths.iter().copied()).collect::<BTreeSet<_>>() {
-            script.add_file(edit, path);
+            script.add_file(change, path);
         }
 
         for (recipe, installed) in returning {
-            script.add_way_back(edit, recipe, installed);
+            script.add_way_back(change, recipe, installed);
         }
         for recipe in recipes {
-            script.add_checks(edit, recipe, scope);
+            script.add_checks(change, recipe, scope);
         }
         if !paths.is_empty() {
-            script.add_validators(edit, &paths, scope);
+            script.add_validators(change, &paths, scope);
         }
         Some(script)
     }
@@ -148,20 +150,20 @@ impl Script {
         number
     }
 
-    fn add_file(&mut self, edit: &Edit, path: &str) {
+    fn add_file(&mut self, change: &CheckedChange, path: &str) {
         let is_own = |file: &&FileStep| file.path == path;
-        let steps: Vec<&FileStep> = edit.new.steps.iter().filter_map(file_of).filter(is_own).collect();
-        for step in &edit.new.steps {
+        let steps: Vec<&FileStep> = change.writers_of(path).filter_map(file_of).collect();
+        for step in change.writers_of(path) {
             match &step.kind {
-                StepKind::Link(link) if link.path == path => self.call("new_link", &[path, &link.target]),
+                StepKind::Link(link) => self.call("new_link", &[path, &link.target]),
                 // Only the agent can tell the new lines, and it has its own validator for them.
-                StepKind::Lines(lines) if lines.path == path && steps.is_empty() => self.call("current", &[path]),
+                StepKind::Lines(_) if steps.is_empty() => self.call("current", &[path]),
                 _ => {}
             }
         }
         if steps.first().is_some_and(|first| first.append) {
             self.call("current", &[path]);
-            for earlier in edit.old.steps.iter().filter_map(file_of).filter(is_own).filter(|file| file.append) {
+            for earlier in change.old.steps.iter().filter_map(file_of).filter(is_own).filter(|file| file.append) {
                 self.call("withdraw", &[path, &STANDARD.encode(&earlier.content)]);
             }
         }
@@ -182,20 +184,20 @@ impl Script {
         }
     }
 
-    fn add_vars(&mut self, edit: &Edit, recipe: &str) {
-        let new = edit.origins.rules.recipes.get(recipe).map(|rules| &rules.vars);
-        for (side, vars) in [("old", edit.old_vars.get(recipe)), ("new", new)] {
+    fn add_vars(&mut self, change: &CheckedChange, recipe: &str) {
+        let new = change.origins.rules.recipes.get(recipe).map(|rules| &rules.vars);
+        for (side, vars) in [("old", change.old_vars.get(recipe)), ("new", new)] {
             for (name, value) in vars.into_iter().flatten() {
                 self.put(&format!("recipes/{recipe}/{side}/vars/{name}"), value.expose().as_bytes());
             }
         }
     }
 
-    fn add_way_back(&mut self, edit: &Edit, recipe: &str, installed: &InstalledRecipe) {
-        self.add_vars(edit, recipe);
+    fn add_way_back(&mut self, change: &CheckedChange, recipe: &str, installed: &InstalledRecipe) {
+        self.add_vars(change, recipe);
         for path in &installed.paths {
-            let recorded = edit.old.steps.iter().filter_map(file_of).rfind(|file| file.path == *path && !file.append);
-            if edit.unrecorded.is_some() {
+            let recorded = change.old.steps.iter().filter_map(file_of).rfind(|file| file.path == *path && !file.append);
+            if change.unrecorded.is_some() {
                 self.call("installed", &[path]);
             } else if let Some(file) = recorded {
                 self.put(&format!("old/files{path}"), &file.content);
@@ -208,13 +210,13 @@ impl Script {
         }
     }
 
-    fn add_checks(&mut self, edit: &Edit, recipe: &str, scope: Scope) {
-        let rules = &edit.origins.rules.recipes[recipe];
-        self.add_vars(edit, recipe);
+    fn add_checks(&mut self, change: &CheckedChange, recipe: &str, scope: Scope) {
+        let rules = &change.origins.rules.recipes[recipe];
+        self.add_vars(change, recipe);
 
         let [reason, from, to] = match scope {
             Scope::Revert => ["revert", "new", "old"],
-            _ if edit.has_had(recipe) => ["change", "old", "new"],
+            _ if change.has_had(recipe) => ["change", "old", "new"],
             _ => ["install", "old", "new"],
         };
         for check in &rules.checks {
@@ -223,13 +225,13 @@ impl Script {
         }
     }
 
-    fn add_validators(&mut self, edit: &Edit, paths: &[&String], scope: Scope) {
+    fn add_validators(&mut self, change: &CheckedChange, paths: &[&String], scope: Scope) {
         let mut numbers = Vec::new();
         for &path in paths {
-            let mut steps = edit.new.steps.iter().filter_map(file_of).filter(|file| file.path == *path);
+            let mut steps = change.writers_of(path).filter_map(file_of);
             let is_private = steps.any(|file| file.new_mode().is_some_and(|mode| mode & 0o004 == 0));
             let subject = Subject::Validator { path: path.clone(), is_private };
-            let number = self.add_command(subject, edit.origins.rules.validators[path].expose(), VALIDATOR_TIMEOUT_S);
+            let number = self.add_command(subject, change.origins.rules.validators[path].expose(), VALIDATOR_TIMEOUT_S);
             self.call("exists", &[&number, path]);
             numbers.push(number);
         }
@@ -237,11 +239,12 @@ impl Script {
         if scope == Scope::InstalledFiles {
             self.lines.push("has_view=yes".to_owned());
         } else {
-            for path in edit.deleted() {
+            for path in change.deleted() {
                 self.put(&format!("deleted{path}"), b"");
             }
             let is_ordinary = |path: &&str| !["/proc/", "/sys/", "/dev/"].iter().any(|top| path.starts_with(top));
-            let changed: Vec<&str> = edit.changed_paths().into_iter().map(String::as_str).filter(is_ordinary).collect();
+            let changed: Vec<&str> =
+                change.changed_paths().into_iter().map(String::as_str).filter(is_ordinary).collect();
             self.call("view", &changed);
         }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_cloudinit::StepKind;
 use muster_cloudinit::{Purpose, Step};
 
-use super::edit::{Edit, file_of};
+use super::checked_change::{CheckedChange, file_of};
 use super::finding::{Finding, Verdict};
 
 /// The ids of the steps that an agent leaves for later.
@@ -49,41 +49,41 @@ fn ids<'a>(steps: impl Iterator<Item = &'a Step>) -> Held {
 }
 
 /// The stage that brings packages, accounts and mounts, but no file with a validator. `None` if it would bring none.
-pub(crate) fn before_files(edit: &Edit) -> Option<Held> {
-    let has_commands = edit.running().any(is_runcmd);
+pub(crate) fn before_files(change: &CheckedChange) -> Option<Held> {
+    let has_commands = change.running().any(is_runcmd);
     let is_held = |step: &Step| match file_of(step) {
-        Some(file) => edit.origins.rules.validators.contains_key(&file.path),
+        Some(file) => change.origins.rules.validators.contains_key(&file.path),
         None if matches!(&step.kind, StepKind::Repository(repository) if repository.is_first) => false,
         None if is_setup(step) => has_commands,
         // A later step may need them, unless they lead to a file that is held.
         None if let StepKind::Link(link) = &step.kind => {
-            edit.origins.rules.validators.keys().any(|path| path.rsplit('/').next() == link.target.rsplit('/').next())
+            change.origins.rules.validators.keys().any(|path| path.rsplit('/').next() == link.target.rsplit('/').next())
         }
         None if matches!(step.kind, StepKind::Lines(_) | StepKind::Attributes(_)) => has_commands,
         None => is_runcmd(step) || is_final(step) || step.purpose() == Purpose::File,
     };
     let only_edits_account =
-        |step: &Step| step.purpose() == Purpose::Account && edit.old.step(step.id.as_str()).is_some();
+        |step: &Step| step.purpose() == Purpose::Account && change.old.step(step.id.as_str()).is_some();
 
-    let helps = edit.running().any(|step| provides(step) && !is_held(step) && !only_edits_account(step));
-    helps.then(|| ids(edit.new.steps.iter().filter(|step| is_held(step))))
+    let helps = change.running().any(|step| provides(step) && !is_held(step) && !only_edits_account(step));
+    helps.then(|| ids(change.new.steps.iter().filter(|step| is_held(step))))
 }
 
 /// The stage that installs the files and runs the commands, but starts no unit and no reload. `None` if that could not
 /// end the findings, or could harm a working program.
-pub(crate) fn before_reloads(edit: &Edit, findings: &[Finding], is_existing_host: bool) -> Option<Held> {
+pub(crate) fn before_reloads(change: &CheckedChange, findings: &[Finding], is_existing_host: bool) -> Option<Held> {
     let mut of_files = findings.iter().filter(|finding| finding.is_about_file());
     let is_unused = of_files.all(|finding| finding.verdict == Verdict::NoProgram { has_file: false });
-    let is_empty_machine = edit.is_first && !is_existing_host;
+    let is_empty_machine = change.is_first && !is_existing_host;
 
-    let helps = is_unused && edit.running().any(provides) || is_empty_machine && edit.running().any(is_runcmd);
-    helps.then(|| ids(edit.new.steps.iter().filter(|step| is_final(step) && !is_setup(step))))
+    let helps = is_unused && change.running().any(provides) || is_empty_machine && change.running().any(is_runcmd);
+    helps.then(|| ids(change.new.steps.iter().filter(|step| is_final(step) && !is_setup(step))))
 }
 
 /// The first phase of `files_first`. It ends before the first step that may need another node's new configuration.
-pub(super) fn only_files(edit: &Edit) -> Held {
+pub(super) fn only_files(change: &CheckedChange) -> Held {
     let needs_others =
-        |step: &Step| is_runcmd(step) || is_final(step) || step.purpose() == Purpose::Mount && edit.runs(step);
+        |step: &Step| is_runcmd(step) || is_final(step) || step.purpose() == Purpose::Mount && change.runs(step);
     let is_first = |step: &Step| matches!(&step.kind, StepKind::Repository(repository) if repository.is_first);
-    ids(edit.new.steps.iter().skip_while(|step| is_first(step) || !needs_others(step)))
+    ids(change.new.steps.iter().skip_while(|step| is_first(step) || !needs_others(step)))
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use muster_api::{Check, Origins};
 use muster_plan::{Action, Plan, ResourceChange, Verb};
-use muster_types::{GroupName, NodeName, Redacted};
+use muster_store::StoredText;
+use muster_types::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::compile::{Compiled, DesiredNode, Rendered};
-use crate::{EngineError, Prepared};
+use crate::{EngineError, Prepared, stored};
 
 /// A run that has succeeded on all nodes that it could reach.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -30,8 +31,7 @@ pub struct Approval {
 /// What the node gets if a later file fails.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Configuration {
-    pub(super) document: Redacted<String>,
-    hash: String,
+    pub(super) document: StoredText,
     checks: Vec<Check>,
     origins: Origins,
     /// A hash of what a run takes from the saved file instead of the document.
@@ -39,9 +39,9 @@ pub(super) struct Configuration {
 }
 
 impl Configuration {
-    pub(super) fn new(rendered: Rendered, node: &DesiredNode) -> Self {
-        let Rendered { document, hash, checks, origins, .. } = rendered;
-        Self { document: Redacted::new(document), hash, checks, origins, settings: settings_hash(node) }
+    pub(super) fn new(rendered: &Rendered, node: &DesiredNode) -> Self {
+        let Rendered { document, checks, origins, .. } = rendered.clone();
+        Self { document: stored::text_of(&document), checks, origins, settings: settings_hash(node) }
     }
 
     pub(super) fn fits(&self, node: &DesiredNode) -> bool {
@@ -56,16 +56,18 @@ fn settings_hash(node: &DesiredNode) -> String {
 
 impl Approval {
     /// Makes the saved file render the approved configuration for the node.
-    pub fn apply_to(&self, compiled: &mut Compiled) {
-        let Some(Configuration { document, hash, checks, origins, .. }) =
+    pub fn apply_to(&self, compiled: &mut Compiled) -> Result<(), EngineError> {
+        let Some(Configuration { document, checks, origins, .. }) =
             self.configuration.clone().filter(|_| !self.is_last)
         else {
-            return;
+            return Ok(());
         };
-        let document = document.expose().clone();
+        let document = stored::read(&document).cloned().ok_or_else(|| EngineError::NodesRefuse {
+            message: format!("the approved configuration of {} cannot be read", self.node),
+            hint: "run `muster up`".to_owned(),
+        })?;
         let rendered = Rendered {
             document,
-            hash,
             checks,
             origins,
             outside: None,
@@ -74,6 +76,7 @@ impl Approval {
             follows: false,
         };
         compiled.earlier.insert(self.node.clone(), rendered);
+        Ok(())
     }
 
     /// Refuses a plan that does more than configure nodes, or has risks that the approved one did not show.

@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_cloudinit::{CloudConfig, Item, Step, Withheld, ended_passwords, items, losing_access, parse_document};
+use muster_cloudinit::edit::AccessChange;
+use muster_cloudinit::{Item, Step, items};
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
-use muster_types::{NodeName, Phase, Redacted};
+use muster_types::{NodeName, Phase};
 
 use super::approval::{Approval, Configuration, risks};
 use super::{Backlog, Missed};
 use crate::compile::Compiled;
-use crate::report::file_changes::Comparison;
 use crate::report::lockouts::may_lock_out;
 use crate::run::rollout::plan::settings;
-use crate::{Engine, Exit, Outcome, Prepared, sources_hash};
+use crate::{Engine, Exit, Outcome, Prepared, sources_hash, stored};
 
 /// What each existing node would miss if a run did not reach it.
 #[derive(Default)]
@@ -29,9 +29,8 @@ pub struct Expected {
 
 /// What all entries of a run are made from.
 struct Inputs<'a> {
-    comparison: Comparison<'a>,
-    /// The same for the file of the last run.
-    last: Option<Comparison<'a>>,
+    /// The file of the last run.
+    last: Option<&'a Compiled>,
     compiled: &'a Compiled,
     prepared: &'a Prepared,
     file: String,
@@ -46,9 +45,7 @@ impl Expected {
         prepared: &Prepared,
         mut earlier: Backlog,
     ) -> Self {
-        let comparison = Comparison::new(engine, compiled, prepared);
-        let last = last.map(|last| Comparison::new(engine, last, prepared));
-        let inputs = Inputs { comparison, last, compiled, prepared, file: sources_hash(&compiled.sources) };
+        let inputs = Inputs { last, compiled, prepared, file: sources_hash(&compiled.sources) };
         let mut expected = Self::default();
         for action in prepared.actions().iter().filter(|action| !action.extra) {
             let before = earlier.remove(&action.node);
@@ -137,13 +134,12 @@ impl Expected {
 impl Inputs<'_> {
     /// `None` for a node that has never joined.
     fn entry(&self, action: &Action, before: Option<Missed>) -> Option<(Missed, Approval)> {
-        let Self { comparison, compiled, prepared, file, .. } = self;
+        let Self { compiled, prepared, file, .. } = self;
         let node = prepared.desired.iter().find(|node| node.name == action.node)?;
         let record = prepared.observation.records.get(&node.name).filter(|record| record.facts.is_some())?;
-        let exact = compiled.render(&node.name, &prepared.known.members).ok().filter(|it| it.left_out.is_empty());
-        let rendered = exact.clone().or_else(|| comparison.rendered(&node.name, 0))?;
-        let wanted = parse_document(&rendered.document).ok()?;
-        let applied = comparison.applied(&node.name, Verb::Configure);
+        let planned = prepared.edits.of(&node.name)?;
+        let (rendered, edit) = (&planned.rendered, &planned.from_record);
+        let wanted = &edit.next;
 
         let status = prepared.replies.get(&node.name).and_then(|reply| reply.as_ref().ok());
         let mut possible: BTreeSet<String> = record.document_hash.iter().cloned().collect();
@@ -153,21 +149,22 @@ impl Inputs<'_> {
         // A run that has failed on the node may have given access that its record does not show.
         let has_failed = !matches!(record.phase, Phase::Ready | Phase::Stopped);
         let is_uncertain = before.as_ref().map_or(has_failed, |before| before.losing.is_some() || before.attempts > 0);
-        let users = losing(&applied, &wanted);
+        let users = edit.access.losing.clone();
         // A login in a file has no user.
-        let ends_access = !users.is_empty() || !Withheld::between(&applied, &wanted.steps, wanted.prunes).is_empty();
+        let ends_access = edit.may_end_access() || !edit.access.ended.is_empty();
 
         let mut left_earlier = before.as_ref().map(|before| before.left_earlier.clone()).unwrap_or_default();
         if !wanted.prunes {
-            left_earlier.extend(item_names(&applied, &[]));
+            left_earlier.extend(item_names(edit.applied_steps(), &[]));
             left_earlier.extend(self.last_items(&node.name).unwrap_or_default());
         }
         let left_earlier = &left_earlier - &item_names(&wanted.steps, &rendered.origins.units);
 
         // An earlier configuration must not give the access that this one ends.
         let is_usable = |earlier: &Configuration| {
-            let document = parse_document(earlier.document.expose());
-            earlier.fits(node) && document.is_ok_and(|document| losing(&document.steps, &wanted).is_empty())
+            earlier.fits(node)
+                && stored::read(&earlier.document)
+                    .is_some_and(|document| AccessChange::between(&document.steps, wanted).losing.is_empty())
         };
         let is_excluded = before.as_ref().is_some_and(|before| before.is_excluded);
         let earlier = before.and_then(|before| before.approval);
@@ -179,8 +176,8 @@ impl Inputs<'_> {
             before_trial: record.trial.as_ref().and_then(|trial| trial.former.as_ref()?.document_hash.clone()),
             losing: (ends_access || is_uncertain || possible.len() > 1 || record.document.is_none()).then_some(users),
             possible,
-            document: Redacted::new(rendered.document),
-            hash: rendered.hash,
+            document: stored::text_of(wanted),
+            hash: wanted.hash().to_owned(),
             left_earlier,
             is_revoked: false,
             approval: earlier.map(|approval| Approval { is_last: false, ..approval }),
@@ -199,17 +196,17 @@ impl Inputs<'_> {
             file: file.clone(),
             is_last: true,
             needs: node.needs.clone(),
-            may_lock_out: may_lock_out(&applied, &wanted),
+            may_lock_out: may_lock_out(edit),
             risks: risks(prepared),
-            configuration: exact.map(|rendered| Configuration::new(rendered, node)),
+            configuration: planned.is_exact.then(|| Configuration::new(rendered, node)),
         };
         Some((missed, approval))
     }
 
     /// A node's record has neither the units of recipes nor a document that has failed.
     fn last_items(&self, node: &NodeName) -> Option<BTreeSet<String>> {
-        let rendered = self.last.as_ref()?.rendered(node, 0)?;
-        Some(item_names(&parse_document(&rendered.document).ok()?.steps, &rendered.origins.units))
+        let rendered = self.prepared.edits.guess(self.last?, node)?;
+        Some(item_names(&rendered.document.steps, &rendered.origins.units))
     }
 }
 
@@ -217,8 +214,4 @@ impl Inputs<'_> {
 fn item_names(steps: &[Step], units: &[String]) -> BTreeSet<String> {
     let all = items(steps).into_iter().chain(units.iter().cloned().map(Item::Unit));
     all.filter(|item| !item.gives_access()).map(|item| item.to_string()).collect()
-}
-
-fn losing(old: &[Step], new: &CloudConfig) -> BTreeSet<String> {
-    &losing_access(old, &new.steps) | &ended_passwords(old, &new.steps, new.prunes)
 }

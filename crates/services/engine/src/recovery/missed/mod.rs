@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_api::{REVOKED_PART, StatusReply};
-use muster_store::NodeRecord;
-use muster_types::{MachineId, NodeName, Redacted, Timestamp};
+use muster_store::{NodeRecord, StoredText};
+use muster_types::{MachineId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use approval::Approval;
@@ -34,7 +34,7 @@ pub struct Missed {
     /// The hashes of all documents that the node may have.
     possible: BTreeSet<String>,
     /// The configuration of the last run, with guesses for addresses that were unknown.
-    document: Redacted<String>,
+    document: StoredText,
     hash: String,
     /// The users who may have more access than that document gives. `None` if nobody has; empty if they are unknown.
     pub losing: Option<BTreeSet<String>>,

@@ -1,14 +1,15 @@
 //! Asks a node that has missed a run for its state, and sends it the revocations.
 
 use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply, TrialOrder};
-use muster_cloudinit::{Withheld, parse_document};
+use muster_cloudinit::Withheld;
 use muster_doc::Tree;
 use muster_store::NodeRecord;
+use muster_types::Redacted;
 
 use super::Missed;
 use crate::compile::Compiled;
 use crate::run::rollout::agent::TrialAgent;
-use crate::{Engine, EngineConfig, EngineError};
+use crate::{Engine, EngineConfig, EngineError, stored};
 
 impl Engine {
     /// `None` if its agent does not answer. Needs no lease.
@@ -41,7 +42,8 @@ impl Engine {
         login: OwnerLogin,
     ) -> Result<Vec<String>, EngineError> {
         let generation = self.hold(&record.cluster).await?.check()?;
-        let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
+        let document = Redacted::new(missed.document.expose().clone());
+        let request = RevokeRequest { generation, document, hash: missed.hash.clone(), login };
         let drifted = self.status_for(record, missed).await.map(|status| status.drifted).unwrap_or_default();
         let problems = send(&self.config, record, &request).await;
         let gets_document = missed.approval.as_ref().is_some_and(|approval| approval.is_last);
@@ -65,9 +67,9 @@ impl Engine {
 
 /// Whether files of rights have to change, or replacements have to be given.
 fn needs_steps(record: &NodeRecord, missed: &Missed, drifted: &[String]) -> bool {
-    let old = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
-    let new = parse_document(missed.document.expose()).ok();
-    let Some((old, new)) = old.zip(new) else { return false };
+    let Some(recorded) = &record.document else { return false };
+    // Without the documents, any of that may be needed.
+    let Some((old, new)) = stored::read(recorded).zip(stored::read(&missed.document)) else { return true };
     // After an unfinished run or a revert, such files may have entries that the record does not show.
     let is_uncertain = record.trial.is_some() || missed.possible.len() > 1;
     let mut uncertain = old.steps.clone();

@@ -11,7 +11,6 @@ use crate::agents::script::Access;
 use crate::compile::{DesiredNode, HookKind};
 use crate::inspect::foreign_data::{find, host_of};
 use crate::planning::prepared::Prepared;
-use crate::report::file_changes::Comparison;
 use crate::run::access::differs;
 use crate::{DesiredState, Engine, EngineError};
 
@@ -53,14 +52,12 @@ async fn observe(engine: &Engine, desired_state: &dyn DesiredState, prepared: &P
     if nodes.is_empty() {
         return Vec::new();
     }
-    let comparison = Comparison::new(engine, desired_state, prepared);
     let mut work = Vec::new();
     let changed =
         |action: &&Action| !action.extra && !action.follows && !matches!(action.verb, Verb::Keep | Verb::Remove);
     for action in prepared.plan.actions().iter().filter(changed) {
         let Some(node) = nodes.get(&action.node) else { continue };
-        let (old, new) = (comparison.applied(&node.name, action.verb), comparison.render(&node.name, 0));
-        if new.is_none_or(|new| differs(&node.recipes.access, [&old, &new])) {
+        if prepared.edits.of(&node.name).is_none_or(|planned| differs(&node.recipes.access, &planned.edit)) {
             work.push(of_node(engine, desired_state, prepared, node, action.verb));
         }
     }

@@ -120,8 +120,8 @@ fn describe(target: &BackupTarget<'_>, node: &DesiredNode, record: &BackupRecord
 
 /// For a node whose configuration loses its backups.
 fn ending(prepared: &Prepared, node: &NodeName) -> Option<ResourceChange> {
-    let document = prepared.observation.records.get(node)?.document.as_ref()?;
-    let ends = verb_of(prepared, node) == Verb::Configure && document.expose().contains(SETTINGS_FILE);
+    let applied = prepared.edits.of(node)?.edit.applied.as_ref()?;
+    let ends = verb_of(prepared, node) == Verb::Configure && applied.file(SETTINGS_FILE).is_some();
     let reason = "it makes and stores no further backups; the existing ones stay";
     let change = ResourceChange::new(ResourceVerb::Remove, ResourceKind::Backup, "schedule", reason);
     ends.then(|| change.on(node).with_risk(Risk::INTERRUPTS_WORK))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_backup::{ChosenBackup, Message, Order, RestoreOrder, RestoreStage, key_digests, shown_time};
-use muster_cloudinit::{Purpose, parse_document};
+use muster_cloudinit::Purpose;
 use muster_pki::Secrets;
 use muster_plan::ResourceVerb;
 use muster_types::{Phase, Redacted, ResourceKind};
@@ -35,7 +35,7 @@ impl NodeRestore {
 
     /// The document without the steps that start programs. Those of `disks` mount the places of data.
     pub(crate) fn without_units(rendered: &Rendered) -> Rendered {
-        let steps = parse_document(&rendered.document).unwrap_or_default().steps;
+        let steps = &rendered.document.steps;
         let held = steps.iter().filter(|step| step.purpose() >= Purpose::Service).map(|step| step.id.to_string());
         let mut part = rendered.clone();
         part.origins.held = held.filter(|id| !id.starts_with("reload[disk")).collect();

@@ -11,15 +11,14 @@ use muster_types::{NodeName, ResourceKind, fold};
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
-use crate::compile::OtherAddresses;
+use crate::compile::{OtherAddresses, Rendered};
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::protection::{holds_data, is_protected};
-use crate::planning::change_rules::edit::{Before, Edit};
+use crate::planning::change_rules::checked_change::{Before, CheckedChange};
 use crate::planning::change_rules::examination::{self, Examiner, Scope};
 use crate::planning::change_rules::finding::{Finding, Verdict};
 use crate::planning::change_rules::stages;
 use crate::planning::change_rules::together::Together;
-use crate::report::file_changes::Comparison;
 use crate::{EngineError, Extent};
 
 pub(super) struct Checks;
@@ -40,7 +39,6 @@ pub(super) struct Review {
 /// A node that the plan changes.
 struct Candidate<'a> {
     inputs: PlanInputs<'a>,
-    comparison: &'a Comparison<'a>,
     node: &'a DesiredNode,
     action: &'a Action,
 }
@@ -50,7 +48,6 @@ impl Resource for Checks {
     type Seen = Vec<(NodeName, Review)>;
 
     async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
-        let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
         let nodes: BTreeMap<_, _> = inputs.prepared.desired.iter().map(|node| (&node.name, node)).collect();
         let mut work = Vec::new();
         for action in inputs.prepared.plan.actions() {
@@ -61,7 +58,7 @@ impl Resource for Checks {
                 Verb::Keep | Verb::Remove => false,
             };
             if has_machine {
-                let candidate = Candidate { inputs, comparison: &comparison, node, action };
+                let candidate = Candidate { inputs, node, action };
                 work.push(async move { (node.name.clone(), candidate.review().await) });
             }
         }
@@ -142,7 +139,7 @@ impl Review {
 
 impl Candidate<'_> {
     async fn review(&self) -> Review {
-        let PlanInputs { desired_state, prepared, .. } = self.inputs;
+        let PlanInputs { engine, desired_state, prepared } = self.inputs;
         let name = &self.node.name;
         let before = Before::planned(&prepared.observation, &prepared.replies, self.action);
         let before = Before { is_rollback: desired_state.is_rollback(), ..before };
@@ -156,25 +153,30 @@ impl Candidate<'_> {
         // The system of a host without an agent is only among the guesses, and so are the nodes that a follower will
         // list.
         let is_known = before.status.is_some() && !self.action.follows;
-        let exact = is_known.then(|| desired_state.render(name, &prepared.known.members).ok()).flatten();
-        let is_exact = exact.is_some();
-        let Some(rendered) = exact.or_else(|| self.comparison.rendered(name, 0)) else { return review };
-        let Some(edit) = Edit::new(before, &rendered) else { return review };
+        let Some(planned) = prepared.edits.of(name) else { return review };
+        let exact = planned.without_guesses().filter(|_| is_known);
+        let (rendered, edit) = exact.unwrap_or((&planned.rendered, &planned.edit));
+        let Some(change) = CheckedChange::new(before, rendered, edit) else { return review };
 
-        review.is_failing = edit.is_failing;
-        let marked = edit.irreversible().into_iter().filter(|_| before.record.is_some());
-        review.irreversible.extend(marked.map(|(name, reason)| (name, self.comparison.cleaned(&reason))));
-        if !examination::is_needed(&edit) {
+        review.is_failing = change.is_failing;
+        let marked = change.irreversible().into_iter().filter(|_| before.record.is_some());
+        review.irreversible.extend(marked.map(|(name, reason)| (name, engine.config.redactor.cleaned(&reason))));
+        if !examination::is_needed(&change) {
             return review;
         }
-        let Some(findings) = self.examine(&edit, before).await else {
+        let Some(findings) = self.examine(&change, before).await else {
             review.postponed.push("its agent does not answer".to_owned());
             return review;
         };
 
-        let has_guesses = !is_exact && self.comparison.rendered(name, 1).is_none_or(|it| it.hash != rendered.hash);
-        let repeated = if has_guesses { self.with_other_guess(before, &findings).await } else { Vec::new() };
-        let may_pass_later = self.may_pass_later(&edit, &findings);
+        let records = &prepared.observation.records;
+        let other = exact.is_none().then(|| prepared.edits.other_guess(desired_state, records, name)).flatten();
+        let has_guesses = exact.is_none() && other.as_ref().is_none_or(|other| other.document != rendered.document);
+        let repeated = match other.map(Box::new).filter(|_| has_guesses) {
+            Some(other) => self.with_other_guess(before, &other, &findings).await,
+            None => Vec::new(),
+        };
+        let may_pass_later = self.may_pass_later(&change, &findings);
         for finding in findings {
             let entry = finding.entry(name);
             let cause = if has_guesses && entry.is_refused && !repeated.contains(&finding) {
@@ -191,15 +193,15 @@ impl Candidate<'_> {
     }
 
     /// The refusals of checks with other guesses. One that has the same words does not depend on them.
-    async fn with_other_guess(&self, before: Before<'_>, findings: &[Finding]) -> Vec<Finding> {
+    async fn with_other_guess(&self, before: Before<'_>, other: &Rendered, findings: &[Finding]) -> Vec<Finding> {
         let is_refusal = |finding: &Finding| finding.verdict == Verdict::Refused;
-        let rendered = findings.iter().any(is_refusal).then(|| self.comparison.rendered(&self.node.name, 1)).flatten();
-        let Some(edit) = rendered.and_then(|rendered| Edit::new(before, &rendered)) else { return Vec::new() };
-        self.examine(&edit, before).await.into_iter().flatten().filter(is_refusal).collect()
+        let change = findings.iter().any(is_refusal).then(|| CheckedChange::of_document(before, other)).flatten();
+        let Some(change) = change else { return Vec::new() };
+        self.examine(&change, before).await.into_iter().flatten().filter(is_refusal).collect()
     }
 
     /// `None` if the machine cannot be asked.
-    async fn examine(&self, edit: &Edit, before: Before<'_>) -> Option<Vec<Finding>> {
+    async fn examine(&self, change: &CheckedChange, before: Before<'_>) -> Option<Vec<Finding>> {
         let config = &self.inputs.engine.config;
         let node = &self.node.name;
         let address = self.inputs.prepared.observation.machine(node).and_then(|machine| machine.addresses.first());
@@ -214,13 +216,13 @@ impl Candidate<'_> {
                 Access::Login(hosts, host)
             }
         };
-        Some(Examiner { node, access, redactor: &self.comparison.redactor }.examine(edit, Scope::Everything).await)
+        Some(Examiner { node, access, redactor: &config.redactor }.examine(change, Scope::Everything).await)
     }
 
     /// Whether the run provides something that the validators may need, before it repeats them.
-    fn may_pass_later(&self, edit: &Edit, findings: &[Finding]) -> bool {
-        stages::before_files(edit).is_some()
-            || stages::before_reloads(edit, findings, host_of(self.node).is_some()).is_some()
+    fn may_pass_later(&self, change: &CheckedChange, findings: &[Finding]) -> bool {
+        stages::before_files(change).is_some()
+            || stages::before_reloads(change, findings, host_of(self.node).is_some()).is_some()
             || self.gets_certificate()
     }
 

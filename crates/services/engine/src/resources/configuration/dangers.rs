@@ -1,155 +1,108 @@
 //! Names the commands and deletions of a plan that can destroy data.
 
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 
+use muster_cloudinit::edit::Hazard;
 use muster_cloudinit::migrations::only_starts_software;
-use muster_cloudinit::{Absent, Class, Command, Item, Reaction, Section, Step, StepKind, parse_document};
+use muster_cloudinit::{Document, Item, Reaction};
 use muster_plan::Change;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind, fold};
 
 use crate::EngineConfig;
+use crate::compile::DesiredNode;
 use crate::inspect::held_data::is_lost;
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{holds_data, is_protected, undone_commands};
-use crate::node::config_diff::{EDITED_COMMANDS, possible};
+use crate::planning::edits::PlannedEdit;
+use crate::planning::edits::change::EDITED_COMMANDS;
 use crate::planning::prepared::Prepared;
-use crate::report::file_changes::Comparison;
+use crate::stored::{self, Applied};
 
-const ONCE: Class = Class::Once { rerun: false };
 const REPEATED: &str = "this command has run on the machine before it left the file, and runs a second time; \
                         with `repeat: false`, it counts as done";
 const RERUN: &str = "this command or its `env` has changed, so it runs a second time; `rerun: true` accepts that";
 const READABLE: &str = "the earlier version has no mode for this private file, so all accounts can read it again";
-const OTHERS_READ: u32 = 0o004;
 const ON_TOP: &str = "it runs on top of the former command, whose `undo` is held back by the protected data";
 const DELETED: &str = "the file may be protected data, of which the node keeps only a backup";
+const UNKNOWN_PAST: &str = "its recorded configuration cannot be read, so the plan may not name all that changes or \
+                            leaves the node";
+const UNKNOWN_UNDO: &str = "its recorded configuration cannot be read, so any `undo` may run when the host leaves";
+/// The name of the entries for a recorded document that cannot be read.
+const RECORD: &str = "record";
 
 /// What needs a question because the file does not show it: commands that run on top of their former
 /// versions, private files that a rollback makes readable, and rights that a user gets from a second recipe.
 pub(super) fn of_unasked(
-    comparison: &Comparison<'_>,
     prepared: &Prepared,
-    action: &Action,
+    node: &DesiredNode,
+    planned: &PlannedEdit,
     is_rollback: bool,
 ) -> Vec<ResourceChange> {
-    let node = &action.node;
-    let record = prepared.observation.records.get(node);
-    let Some((applied, rendered)) =
-        record.and_then(|record| record.document.as_ref()).zip(comparison.rendered(node, 0))
-    else {
+    let (node, edit, origins) = (&node.name, &planned.edit, &planned.rendered.origins);
+    let Some(record) = prepared.observation.records.get(node).filter(|it| it.document.is_some()) else {
         return Vec::new();
     };
-    let change = |name: &str, reason: &str| {
-        ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, name, reason).on(node)
-    };
+    let change = |name: &str, reason: &str| update(name, reason).on(node);
     let mut changes = Vec::new();
 
     let is_applied = matches!(prepared.facts.get(node).map(|facts| &facts.change), Some(Change::Apply { .. }));
-    if rendered.origins.edits_in_place
-        && is_applied
-        && let Some((_, edits)) = possible(applied.expose(), &rendered.document)
-    {
-        let change = change(
-            EDITED_COMMANDS,
-            &format!("{edits}: new commands run in place, and the effects of former ones stay"),
-        );
-        changes.push(if record.is_some_and(holds_data) {
+    if let Some(edited) = edit.edited_commands.as_ref().filter(|_| origins.edits_in_place && is_applied) {
+        let reason = format!("{}: new commands run in place, and the effects of former ones stay", edited.reason);
+        let change = change(EDITED_COMMANDS, &reason);
+        changes.push(if holds_data(record) {
             change.destroying_data_of(node)
         } else {
-            change.with_risk(Risk { interrupts_work: true, ..Risk::NONE })
+            change.with_risk(Risk::INTERRUPTS_WORK)
         });
     }
 
-    if is_applied {
-        let old = comparison.applied(node, action.verb);
-        let new = parse_document(&rendered.document).map(|document| document.steps).unwrap_or_default();
-        for step in &new {
-            let Some(before) = old.iter().find(|before| before.id == step.id) else { continue };
-            if runs_again_unasked(step, before) && old.iter().all(|other| other.hash != step.hash) {
-                changes.push(change(step.id.as_str(), RERUN).with_risk(Risk::INTERRUPTS_WORK));
-            }
-            if is_rollback && becomes_readable(step, before) {
-                changes.push(change(step.id.as_str(), READABLE).with_risk(Risk::OPENS_ACCESS));
-            }
+    changes.extend(edit.hazards.iter().filter_map(|hazard| match hazard {
+        Hazard::RunsAgain(step) => is_applied.then(|| change(step.as_str(), RERUN).with_risk(Risk::INTERRUPTS_WORK)),
+        Hazard::BecomesReadable(step) => {
+            (is_applied && is_rollback).then(|| change(step.as_str(), READABLE).with_risk(Risk::OPENS_ACCESS))
         }
-    }
+        // It needs no `--allow-destroy`, which would hold back revocations. The agent still guards the data.
+        Hazard::UnknownPast => {
+            Some(change(RECORD, UNKNOWN_PAST).with_risk(Risk::INTERRUPTS_WORK.and(Risk::OPENS_ACCESS)))
+        }
+        Hazard::FollowsUndo(_) | Hazard::Deletes { .. } => None,
+    }));
 
-    if !rendered.origins.joined_users.is_empty() {
-        let old = comparison.applied(node, action.verb);
-        let new = comparison.render(node, 0).unwrap_or_default();
-        for name in
-            rendered.origins.joined_users.iter().filter(|name| !rights(&new, name).is_subset(&rights(&old, name)))
-        {
-            let reason = "it gets the groups, keys and sudo rules of all its entries, which are more than it has";
-            changes.push(
-                change(&Item::User(name.clone()).to_string(), reason)
-                    .with_risk(Risk { opens_access: true, ..Risk::NONE }),
-            );
-        }
+    for name in origins.joined_users.intersection(&edit.access.gaining) {
+        let reason = "it gets the groups, keys and sudo rules of all its entries, which are more than it has";
+        changes.push(change(&Item::User(name.clone()).to_string(), reason).with_risk(Risk::OPENS_ACCESS));
     }
     changes
 }
 
-fn runs_again_unasked(step: &Step, before: &Step) -> bool {
-    let is_unasked = |command: &Command| command.reruns_unasked && command.section == Section::Run;
-    matches!(&step.kind, StepKind::Command(command) if is_unasked(command)) && step.hash != before.hash
-}
-
-/// A version of an earlier release gives a file with a secret the ordinary mode.
-fn becomes_readable(step: &Step, before: &Step) -> bool {
-    let (StepKind::File(new), StepKind::File(old)) = (&step.kind, &before.kind) else { return false };
-    let was_private = old.mode.or(old.private_mode).is_some_and(|mode| mode & OTHERS_READ == 0);
-    was_private && !new.append && new.mode.or(new.private_mode).is_none()
-}
-
-fn rights<'a>(steps: &'a [Step], name: &str) -> BTreeSet<&'a String> {
-    let users = steps.iter().filter_map(|step| if let StepKind::User(user) = &step.kind { Some(user) } else { None });
-    users
-        .filter(|user| user.name == name)
-        .flat_map(|user| [&user.groups, &user.sudo, &user.ssh_authorized_keys])
-        .flatten()
-        .collect()
-}
-
 /// For a node that keeps its machine. A command that sets something up may destroy it when it runs again.
-pub(super) fn of_edit(comparison: &Comparison<'_>, prepared: &Prepared, action: &Action) -> Vec<ResourceChange> {
-    let node = &action.node;
-    let preview = prepared.previews.of(node).map(|preview| &preview.reply);
-    let change =
-        |step: &str, reason: &str| ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, step, reason);
+pub(super) fn of_edit(prepared: &Prepared, desired: &DesiredNode, planned: &PlannedEdit) -> Vec<ResourceChange> {
+    let node = &desired.name;
+    let preview = planned.answer.preview().map(|preview| &preview.reply);
     let mut changes: Vec<_> =
-        preview.iter().flat_map(|preview| &preview.repeated).map(|step| change(step, REPEATED)).collect();
+        preview.iter().flat_map(|preview| &preview.repeated).map(|step| update(step, REPEATED)).collect();
 
     let record = prepared.observation.records.get(node);
-    let desired = prepared.desired.iter().find(|desired| desired.name == *node);
-    let holds_undo_back = record.zip(desired).is_some_and(|(record, desired)| is_protected(record, desired));
+    let holds_undo_back = record.is_some_and(|record| is_protected(record, desired));
     if !holds_undo_back && !record.is_some_and(holds_data) {
         return changes.into_iter().map(|change| change.with_risk(Risk::LOSES_DATA).on(node)).collect();
     }
 
-    let applied = comparison.applied(node, action.verb);
-    let steps = comparison.render(node, 0).unwrap_or_default();
-    let lacks = |steps: &[Step], step: &Step| steps.iter().all(|other| other.hash != step.hash);
-    let has_held_undo =
-        holds_undo_back && applied.iter().any(|old| old.class == ONCE && old.undo.is_some() && lacks(&steps, old));
-    for step in steps.iter().filter(|step| lacks(&applied, step)) {
-        let is_there = |path: &String| {
-            preview.is_none_or(|preview| preview.removals.iter().any(|removal| removal.path.as_ref() == Some(path)))
-        };
-        match &step.kind {
-            StepKind::Command(_) if has_held_undo && step.class == ONCE => {
-                changes.push(change(step.id.as_str(), ON_TOP));
-            }
-            StepKind::Absent(Absent(path)) if !path.starts_with("/etc/") && is_there(path) => {
-                changes.push(change(step.id.as_str(), DELETED));
-            }
-            _ => {}
-        }
-    }
+    let is_there = |path: &String| {
+        preview.is_none_or(|preview| preview.removals.iter().any(|removal| removal.path.as_ref() == Some(path)))
+    };
+    changes.extend(planned.edit.hazards.iter().filter_map(|hazard| match hazard {
+        Hazard::FollowsUndo(step) => holds_undo_back.then(|| update(step.as_str(), ON_TOP)),
+        Hazard::Deletes { step, path } => is_there(path).then(|| update(step.as_str(), DELETED)),
+        Hazard::RunsAgain(_) | Hazard::BecomesReadable(_) | Hazard::UnknownPast => None,
+    }));
     changes.into_iter().map(|change| change.destroying_data_of(node)).collect()
+}
+
+fn update(name: &str, reason: &str) -> ResourceChange {
+    ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, name, reason)
 }
 
 /// Each `undo` and reload that runs on the existing hosts which these actions give back.
@@ -165,10 +118,20 @@ pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actio
         else {
             continue;
         };
-        for item in last_reloads(record) {
+        let document = match stored::applied(record) {
+            Applied::Nothing => continue,
+            Applied::Known(document) => document,
+            Applied::Unreadable => {
+                let change =
+                    ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, RECORD, UNKNOWN_UNDO);
+                changes.extend((!record.keep).then(|| change.with_risk(Risk::LOSES_DATA).on(&action.node)));
+                continue;
+            }
+        };
+        for item in last_reloads(document) {
             reloads.entry(item).or_default().push(action.node.clone());
         }
-        for effect in undone_commands(record).into_iter().filter(|_| !record.keep) {
+        for effect in undone_commands(document).into_iter().filter(|_| !record.keep) {
             let reason = format!("the `undo` of {} runs when the host leaves", effect.step);
             let change =
                 ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, effect.item.to_string(), reason);
@@ -192,10 +155,8 @@ fn has_only_disposable_data(record: &NodeRecord, item: &Item) -> bool {
 }
 
 /// Only the node knows the recipe of each reload, and whether its files will change.
-fn last_reloads(record: &NodeRecord) -> impl Iterator<Item = Item> {
-    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok()).unwrap_or_default();
-    let steps =
-        document.steps.into_iter().filter(|step| step.undo.is_none() && !only_starts_software("", step.id.as_str()));
+fn last_reloads(document: &Document) -> impl Iterator<Item = Item> {
+    let steps = document.steps.iter().filter(|step| step.undo.is_none() && !only_starts_software("", step.id.as_str()));
     let commands = steps.filter(|step| {
         matches!(step.kind.watcher().and_then(|watcher| watcher.on_removal), Some(Reaction::Command(_)))
     });

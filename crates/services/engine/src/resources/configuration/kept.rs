@@ -82,7 +82,7 @@ pub(crate) fn kept_after(config: &EngineConfig, prepared: &Prepared, changes: &[
 pub(super) fn kept_by_node(prepared: &Prepared) -> BTreeMap<&NodeName, Vec<Kept>> {
     let staying = prepared.plan.actions().iter().filter(|action| !action.verb.is_destructive());
     let lists = staying.filter_map(|action| {
-        let kept = match prepared.previews.of(&action.node) {
+        let kept = match prepared.edits.preview(&action.node) {
             Some(preview) => preview.reply.kept.clone(),
             None => prepared.replies.get(&action.node)?.as_ref().ok()?.kept(),
         };

@@ -6,22 +6,22 @@ use muster_api::port_filter::Source;
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::{ResourceKind, fold_names};
 
-use super::{Machine, Transition};
+use super::{FilterChange, Machine};
 use crate::compile::sections::admissions::{describe, is_everybody};
 use crate::inspect::foreign_data::host_of;
 
 const ADMIT_EVERYBODY: &str = "name the ports under `admit` with `from: everybody`";
 
-pub(super) fn of(transitions: &[Transition]) -> Vec<ResourceChange> {
+pub(super) fn of(filter_changes: &[FilterChange]) -> Vec<ResourceChange> {
     let mut changes = Vec::new();
     let mut shared: BTreeMap<String, (Risk, Vec<&str>)> = BTreeMap::new();
-    for transition in transitions {
-        let name = &transition.node.name;
-        if let Some(reason) = refusal(transition) {
+    for change in filter_changes {
+        let name = &change.node.name;
+        if let Some(reason) = refusal(change) {
             changes.push(ResourceChange { is_refused: true, ..entry(name.as_str(), reason).on(name) });
             continue;
         }
-        for (reason, risk) in effects(transition) {
+        for (reason, risk) in effects(change) {
             shared.entry(reason).or_insert((risk, Vec::new())).1.push(name.as_str());
         }
     }
@@ -33,7 +33,7 @@ fn entry(nodes: &str, reason: String) -> ResourceChange {
     ResourceChange::new(ResourceVerb::Update, ResourceKind::Firewall, format!("{nodes}/ports"), reason)
 }
 
-fn refusal(Transition { node, losses, machine, .. }: &Transition) -> Option<String> {
+fn refusal(FilterChange { node, losses, machine, .. }: &FilterChange) -> Option<String> {
     let Machine::Probed { can_filter, sshd_ports, .. } = machine else { return None };
     if let Some(port) = sshd_ports.iter().find(|port| losses.contains_key(*port)) {
         return Some(format!(
@@ -44,7 +44,7 @@ fn refusal(Transition { node, losses, machine, .. }: &Transition) -> Option<Stri
     (needs_filter && !can_filter).then(|| format!("the machine cannot use nftables; to go without, {ADMIT_EVERYBODY}"))
 }
 
-fn effects(Transition { node, losses, gains, first_forgeable, machine }: &Transition) -> Vec<(String, Risk)> {
+fn effects(FilterChange { node, losses, gains, first_forgeable, machine }: &FilterChange) -> Vec<(String, Risk)> {
     let is_exposed = !node.recipes.backups.is_local;
     if matches!(machine, Machine::Probed { can_filter: false, .. }) {
         let reason = format!("the machine cannot use nftables, so everybody reaches {}", ports(losses.keys().copied()));

@@ -3,6 +3,7 @@
 mod entries;
 mod first_machines;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
 use muster_api::Condition;
 use muster_api::port_filter::{FILE, PortFilter, Source};
-use muster_cloudinit::{Step, StepKind};
+use muster_cloudinit::Document;
 use muster_plan::{Action, ResourceChange, Verb};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
@@ -19,14 +20,15 @@ use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::compile::sections::admissions::{CAN_FILTER, beyond, everybody};
 use crate::inspect::foreign_data::host_of;
-use crate::report::file_changes::Comparison;
+use crate::planning::prepared::Prepared;
+use crate::stored::{self, Applied};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct PortFilters;
 
 /// How the filter of one node changes.
-pub(super) struct Transition {
+pub(super) struct FilterChange {
     node: DesiredNode,
     /// The networks that lose their access, by port.
     losses: BTreeMap<u16, BTreeSet<Source>>,
@@ -51,10 +53,11 @@ enum Machine {
 
 #[async_trait]
 impl Resource for PortFilters {
-    type Seen = Vec<Transition>;
+    type Seen = Vec<FilterChange>;
 
     async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
-        let probes: Vec<_> = transitions(inputs).into_iter().map(|(it, verb)| with_probe(inputs, it, verb)).collect();
+        let probes: Vec<_> =
+            filter_changes(inputs.prepared).into_iter().map(|(it, verb)| with_probe(inputs, it, verb)).collect();
         Ok(stream::iter(probes).buffered(inputs.engine.config.concurrency_max).collect().await)
     }
 
@@ -73,47 +76,43 @@ impl Resource for PortFilters {
     }
 }
 
-fn transitions(PlanInputs { engine, desired_state, prepared }: PlanInputs<'_>) -> Vec<(Transition, Verb)> {
-    let has_filter = |node: &DesiredNode| {
-        let document = prepared.observation.records.get(&node.name).and_then(|record| record.document.as_ref());
-        document.is_some_and(|document| document.expose().contains(FILE))
-    };
-    let nodes =
-        prepared.desired.iter().filter(|node| !node.recipes.port_access.unsafe_ports.is_empty() || has_filter(node));
-    let nodes: BTreeMap<_, _> = nodes.map(|node| (&node.name, node)).collect();
-    if nodes.is_empty() {
-        return Vec::new();
-    }
-    let comparison = Comparison::new(engine, desired_state, prepared);
-    let is_filtered_somewhere =
-        |port: &u16| nodes.keys().any(|node| filter_in(&comparison.applied(node, Verb::Keep)).ports.contains_key(port));
+fn filter_changes(prepared: &Prepared) -> Vec<(FilterChange, Verb)> {
+    let nodes: BTreeMap<_, _> = prepared.desired.iter().map(|node| (&node.name, node)).collect();
+    // The filter of a document that cannot be read does not count, so that the plan asks.
+    let filtered_somewhere = LazyCell::new(|| -> BTreeSet<u16> {
+        let records = nodes.keys().filter_map(|node| prepared.observation.records.get(*node));
+        let filters = records.filter_map(|record| match stored::applied(record) {
+            Applied::Known(document) => Some(filter_in(document)),
+            Applied::Nothing | Applied::Unreadable => None,
+        });
+        filters.flat_map(|filter| filter.ports.into_keys()).collect()
+    });
 
-    let mut transitions = Vec::new();
+    let mut filter_changes = Vec::new();
     let is_changed = |action: &&Action| !action.extra && !matches!(action.verb, Verb::Keep | Verb::Remove);
     for action in prepared.plan.actions().iter().filter(is_changed) {
-        let Some((node, steps)) =
-            nodes.get(&action.node).and_then(|node| Some((*node, comparison.render(&node.name, 0)?)))
-        else {
-            continue;
-        };
-        let (old, new) = (filter_in(&comparison.applied(&node.name, action.verb)), filter_in(&steps));
+        let (Some(&node), Some(planned)) = (nodes.get(&action.node), prepared.edits.of(&action.node)) else { continue };
+        let old = planned.edit.applied.as_ref().map(filter_in).unwrap_or_default();
+        let new = filter_in(&planned.edit.next);
         let access = &node.recipes.port_access;
         let forgeable = access.forgeable.keys().filter(|port| new.ports.contains_key(*port));
         // A port that only `admit` has limited opens when that entry leaves the file.
         let opened = old.ports.keys().filter(|port| access.for_everybody.contains(port));
         let ports = access.unsafe_ports.iter().chain(opened).copied().collect();
-        let transition = Transition {
+        let (losses, gains) = (difference(&ports, &old, &new), difference(&ports, &new, &old));
+        if losses.is_empty() && gains.is_empty() {
+            continue;
+        }
+        let change = FilterChange {
             node: node.clone(),
-            losses: difference(&ports, &old, &new),
-            gains: difference(&ports, &new, &old),
-            first_forgeable: forgeable.filter(|port| !is_filtered_somewhere(port)).copied().collect(),
+            losses,
+            gains,
+            first_forgeable: forgeable.filter(|port| !filtered_somewhere.contains(*port)).copied().collect(),
             machine: Machine::New,
         };
-        if !transition.losses.is_empty() || !transition.gains.is_empty() {
-            transitions.push((transition, action.verb));
-        }
+        filter_changes.push((change, action.verb));
     }
-    transitions
+    filter_changes
 }
 
 /// The networks that one filter admits and the other does not.
@@ -123,19 +122,15 @@ fn difference(ports: &BTreeSet<u16>, one: &PortFilter, other: &PortFilter) -> BT
     differences.filter(|(_, sources)| !sources.is_empty()).collect()
 }
 
-fn filter_in(steps: &[Step]) -> PortFilter {
-    let found = steps.iter().find_map(|step| match &step.kind {
-        StepKind::File(file) if file.path == FILE => serde_json::from_slice(&file.content).ok(),
-        _ => None,
-    });
-    found.unwrap_or_default()
+fn filter_in(document: &Document) -> PortFilter {
+    document.file(FILE).and_then(|file| serde_json::from_slice(&file.content).ok()).unwrap_or_default()
 }
 
-async fn with_probe(inputs: PlanInputs<'_>, transition: Transition, verb: Verb) -> Transition {
-    if transition.losses.is_empty() {
-        return transition;
+async fn with_probe(inputs: PlanInputs<'_>, change: FilterChange, verb: Verb) -> FilterChange {
+    if change.losses.is_empty() {
+        return change;
     }
-    let (config, prepared, node) = (&inputs.engine.config, inputs.prepared, &transition.node);
+    let (config, prepared, node) = (&inputs.engine.config, inputs.prepared, &change.node);
     let is_new = matches!(verb, Verb::Create | Verb::Replace);
     let address = prepared.observation.machine(&node.name).and_then(|machine| machine.addresses.first());
     let address = address.filter(|_| !is_new && matches!(prepared.replies.get(&node.name), Some(Ok(_))));
@@ -148,7 +143,7 @@ async fn with_probe(inputs: PlanInputs<'_>, transition: Transition, verb: Verb) 
         (None, None) if is_new || !was_configured => Machine::New,
         (None, None) => Machine::Unknown,
     };
-    Transition { machine, ..transition }
+    FilterChange { machine, ..change }
 }
 
 async fn probe(access: Access<'_>) -> Machine {

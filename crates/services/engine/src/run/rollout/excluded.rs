@@ -2,37 +2,33 @@
 
 use std::collections::BTreeMap;
 
-use muster_cloudinit::Withheld;
-use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::{NodeName, ResourceKind, fold};
 
-use crate::compile::Compiled;
 use crate::planning::change_rules::sets::split_recipes;
-use crate::report::file_changes::Comparison;
 use crate::{Engine, Prepared};
 
-pub(super) fn with_questions(engine: &Engine, file: &Compiled, mut prepared: Prepared) -> Prepared {
+pub(super) fn with_questions(engine: &Engine, mut prepared: Prepared) -> Prepared {
     let excluded = engine.policy().all_excluded().into_iter();
     let excluded: Vec<&NodeName> = excluded.filter(|node| prepared.observation.records.contains_key(*node)).collect();
     if excluded.is_empty() {
         return prepared;
     }
-    let comparison = Comparison::new(engine, file, &prepared);
     let mut warnings = Vec::new();
     let mut by_effect: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
     for node in excluded {
         let is_wanted = prepared.desired.iter().any(|desired| desired.name == *node);
-        let Some(new) = is_wanted.then(|| comparison.document(node, 0)).flatten() else {
+        let Some(planned) = prepared.edits.of(node).filter(|_| is_wanted) else {
             warnings.push(format!(
                 "the file has no configuration for {node}, which is excluded, so it keeps all its access"
             ));
             continue;
         };
-        let ended = Withheld::between(&comparison.applied(node, Verb::Configure), &new.steps, new.prunes);
+        let ended = &planned.from_record.access.ended;
         let files = ended.subjects().into_iter().filter(|subject| subject.starts_with('/'));
         let losses =
             files.map(|path| format!("what the edit removes from {path} ends, even if it only moves to another file"));
-        let splits = split_recipes(&prepared, &comparison, node).into_iter();
+        let splits = split_recipes(&prepared, node).into_iter();
         let splits = splits.map(|recipe| {
             format!("all nodes of {recipe} should get this edit together, and may not work with each other")
         });

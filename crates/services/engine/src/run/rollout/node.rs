@@ -13,7 +13,7 @@ use super::certificates::{Moment, take_back};
 use super::confirmation::{self, Subject, agent_of, log_in};
 use super::peers::follow_during;
 use super::restore::reset_document;
-use super::state::{Edit, OpenTrial, Role};
+use super::state::{GuardedChange, OpenTrial, Role};
 use crate::inspect::foreign_data::host_of;
 use crate::node::context::{NodeRun, Source};
 use crate::recovery::missed::revocation::{login_to, send};
@@ -136,7 +136,7 @@ pub(crate) async fn begin_trial(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
     Ok(is_open)
 }
 
-async fn terms(node: &NodeRun<'_>, edit: &Edit) -> TrialTerms {
+async fn terms(node: &NodeRun<'_>, edit: &GuardedChange) -> TrialTerms {
     let continues = node.record.trial.as_ref().is_some_and(|trial| trial.former.is_some());
     let access_programs = match node.run.rollout.former.get(node.name()) {
         Some(former) => former.access_programs.clone(),

@@ -3,27 +3,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::Origins;
-use muster_cloudinit::{CloudConfig, Effect, Item, Step, Withheld, items};
+use muster_cloudinit::edit::NodeEdit;
+use muster_cloudinit::{Effect, Item, Step, items};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
-use super::state::{Edit, Notice, Role, Rollout};
+use super::state::{GuardedChange, Notice, Role, Rollout};
 use crate::Prepared;
 use crate::report::returning_access::files_with_removed_rights;
 use crate::run::RunContext;
 
 /// The group's own commands whose `undo` a revert would need. Recipes guard the way in with their `access`.
-pub(super) fn of_commands(old: &[Step], new: &[Step], origins: &Origins) -> Vec<Notice> {
-    let known = items(old);
-    let added = new.iter().flat_map(Step::effects).filter(Effect::has_undo).filter(|it| !known.contains(&it.item));
+pub(super) fn of_commands(edit: &NodeEdit, origins: &Origins) -> Vec<Notice> {
+    let known = items(edit.applied_steps());
+    let added =
+        edit.changed_steps().flat_map(Step::effects).filter(Effect::has_undo).filter(|it| !known.contains(&it.item));
     let own = added.filter(|effect| !origins.recipes.contains_key(&effect.item.to_string()));
     own.map(|effect| Notice::HeldUndo(effect.step)).collect()
 }
 
-pub(super) fn of_access(old: &[Step], new: &CloudConfig, ended: &Withheld) -> Vec<Notice> {
-    let mut reverted = CloudConfig { steps: old.to_vec(), ..CloudConfig::default() };
+pub(super) fn of_access(edit: &NodeEdit) -> Vec<Notice> {
+    let (old, new, ended) = (edit.applied_steps(), &edit.next, &edit.access.ended);
+    let reverted = edit.reverted();
     let mut notices = Vec::new();
-    if !ended.restrict(&mut reverted).is_empty() {
+    if reverted.is_some() {
         let added = &items(&new.steps) - &items(old);
         let is_added =
             |name: &String| added.contains(&Item::File(name.clone())) || added.contains(&Item::User(name.clone()));
@@ -31,7 +34,8 @@ pub(super) fn of_access(old: &[Step], new: &CloudConfig, ended: &Withheld) -> Ve
         notices.push(Notice::Ended(subjects.filter(|name| !is_added(name)).collect()));
     }
     notices.extend(ended.interrupted_sudo(old, &new.steps).into_iter().map(Notice::InterruptedSudo));
-    notices.extend(files_with_removed_rights(&reverted.steps, &new.steps).into_iter().map(Notice::Returning));
+    let returning = files_with_removed_rights(reverted.as_deref().unwrap_or(old), &new.steps);
+    notices.extend(returning.into_iter().map(Notice::Returning));
     notices
 }
 
@@ -109,7 +113,7 @@ fn access_warnings(rollout: &Rollout) -> Vec<String> {
     warnings
 }
 
-fn grouped<'a>(edits: impl Iterator<Item = (&'a NodeName, &'a Edit)>) -> BTreeMap<&'a Notice, Vec<NodeName>> {
+fn grouped<'a>(edits: impl Iterator<Item = (&'a NodeName, &'a GuardedChange)>) -> BTreeMap<&'a Notice, Vec<NodeName>> {
     let mut all: BTreeMap<&Notice, Vec<NodeName>> = BTreeMap::new();
     for (node, edit) in edits {
         for notice in &edit.notices {

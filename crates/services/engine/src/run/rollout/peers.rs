@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use futures_util::future::try_join_all;
+use muster_cloudinit::edit::EditedCommands;
 use muster_plan::{Turn, Verb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase};
 
 use super::state::Role;
 use crate::compile::{Member, Members, NodeValues, Rendered};
-use crate::node::config_diff::possible;
 use crate::node::context::{NodeRun, Source, parts};
 use crate::node::reconfigure::apply_update;
 use crate::planning::PlanOptions;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, StoppedRollout};
 use crate::run::{Run, RunContext, Start};
+use crate::stored;
 use crate::{DesiredState, Engine, EngineError, Overrides, Prepared};
 
 /// The nodes that have joined, as they are recorded.
@@ -112,12 +113,13 @@ impl Engine {
     }
 }
 
-/// `None` if the node has it already, if an address is still unknown, or if it needs a new machine.
+/// `None` if the node has it already, if an address is still unknown, or if it may need a new machine.
 fn former_document(node: &NodeRun<'_>, members: &Members) -> Option<Rendered> {
     let file = node.run.rollout.former_file.as_ref()?;
     let rendered = file.render(node.name(), members).ok()?;
-    let applied = node.record.document.as_ref()?.expose();
-    (*applied != rendered.document && possible(applied, &rendered.document).is_none()).then_some(rendered)
+    let applied = stored::read(node.record.document.as_ref()?)?;
+    (*applied != rendered.document && EditedCommands::between(applied, &rendered.document).is_none())
+        .then_some(rendered)
 }
 
 /// Fails only if the node was changed.

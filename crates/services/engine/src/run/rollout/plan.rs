@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::ConfigPhase;
-use muster_cloudinit::{CloudConfig, Execution, Step, Withheld, parse_document};
+use muster_cloudinit::edit::NodeEdit;
+use muster_cloudinit::{Execution, Step, Withheld};
 use muster_plan::{Action, GroupRollout, Verb, levels};
 use muster_spec::RolloutSpec;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
 
 use super::peers::recorded_members;
-use super::state::{Degraded, Edit, Former, GroupRules, Revocation, Role, Rollout};
+use super::state::{Degraded, Former, GroupRules, GuardedChange, Revocation, Role, Rollout};
 use super::{notices, vpn};
 use crate::compile::{Compiled, DesiredNode, Members, NodeValues, Rendered};
 use crate::inspect::facts::{Reports, agents};
@@ -21,7 +22,6 @@ use crate::inspect::held_data::resuming_groups;
 use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
 use crate::planning::recorded_nodes;
-use crate::report::file_changes::Comparison;
 use crate::resources::reverted_ports::{edited_ways_in, provider_settings};
 use crate::run::access::differs;
 use crate::{DesiredState as _, Engine, Prepared};
@@ -40,7 +40,6 @@ struct Planner<'a> {
     engine: &'a Engine,
     files: RolloutFiles<'a>,
     prepared: &'a Prepared,
-    comparison: Comparison<'a>,
     desired: BTreeMap<&'a NodeName, &'a DesiredNode>,
     /// The members as the last run has left them.
     members: Members,
@@ -82,7 +81,7 @@ impl Engine {
             prepared.warnings.extend(lasting.map(|text| format!("after a revert, {text}")));
         }
 
-        let prepared = super::excluded::with_questions(self, files.new, prepared);
+        let prepared = super::excluded::with_questions(self, prepared);
         let asking = prepared.desired.iter().filter(|node| settings(files.new, &node.group).is_on);
         let asking = asking.map(|node| node.name.clone()).collect();
         Prepared { plan: prepared.plan.with_rollouts(rollout.groups.clone()), rollout: Box::new(rollout), ..prepared }
@@ -100,11 +99,10 @@ fn changes_existing(action: &Action) -> bool {
 }
 
 /// Whether a command, reload, unit or installation is due, new, changed or gone.
-fn runs_programs(old: &[Step], new: &[Step], planned: &[String]) -> bool {
-    let is_program = |step: &&Step| !matches!(step.execution(), Execution::Brief);
-    let [before, after] =
-        [old, new].map(|steps| steps.iter().filter(is_program).map(|step| &step.hash).collect::<BTreeSet<_>>());
-    before != after || new.iter().filter(is_program).any(|step| planned.iter().any(|id| id == step.id.as_str()))
+fn runs_programs(edit: &NodeEdit, planned: &[String]) -> bool {
+    let planned: BTreeSet<&str> = planned.iter().map(String::as_str).collect();
+    let due = edit.next.steps.iter().filter(|step| edit.is_changed(step) || planned.contains(step.id.as_str()));
+    due.chain(edit.gone_steps()).any(|step| step.execution() != Execution::Brief)
 }
 
 fn is_pending(record: &NodeRecord) -> bool {
@@ -117,7 +115,6 @@ impl<'a> Planner<'a> {
             engine,
             files,
             prepared,
-            comparison: Comparison::new(engine, files.new, prepared),
             desired: prepared.desired.iter().map(|node| (&node.name, node)).collect(),
             members: recorded_members(&prepared.observation.records),
         }
@@ -147,7 +144,7 @@ impl<'a> Planner<'a> {
                 Role::Batched if resuming.contains(&action.group) => Role::Together,
                 role => role,
             };
-            match self.edit(node, record, role, &action.steps) {
+            match self.guarded_change(node, record, role, &action.steps) {
                 Some(edit) => drop(rollout.edits.insert(name.clone(), edit)),
                 None => drop(rollout.unguarded.insert(name.clone())),
             }
@@ -177,7 +174,9 @@ impl<'a> Planner<'a> {
             rollout.is_decisive(&record.name)
                 && record.phase == Phase::Ready
                 && record.trial.is_none()
-                && former.render(&record.name, &self.members).is_ok_and(|it| Some(it.hash) == record.document_hash)
+                && former
+                    .render(&record.name, &self.members)
+                    .is_ok_and(|it| Some(it.document.hash()) == record.document_hash.as_deref())
         };
         self.prepared.observation.records.values().filter(has_former_file).map(|it| it.name.clone()).collect()
     }
@@ -205,7 +204,7 @@ impl<'a> Planner<'a> {
         nodes
     }
 
-    fn batches(&self, rules: &GroupRules, edits: &BTreeMap<NodeName, Edit>) -> GroupRollout {
+    fn batches(&self, rules: &GroupRules, edits: &BTreeMap<NodeName, GuardedChange>) -> GroupRollout {
         let mut first = Vec::new();
         let mut working = Vec::new();
         let mut degraded = Vec::new();
@@ -251,14 +250,14 @@ impl<'a> Planner<'a> {
                 && settings(self.files.new, &action.group).is_on
                 && should_pass(node, Reports { observation, replies })
                 && let Some(former) = rollout.former.get(node)
-                && let Some(new) = self.comparison.rendered(node, 0)
+                && let Some(planned) = self.prepared.edits.of(node)
             {
                 let examined = Degraded::examine(
                     config,
                     &observation.records[node],
                     failing.contains(node),
                     &former.checks,
-                    new.checks,
+                    planned.rendered.checks.clone(),
                 );
                 work.push(async move { (node.clone(), examined.await) });
             }
@@ -345,7 +344,8 @@ impl<'a> Planner<'a> {
         if self.has_unrecorded_document(record) {
             return true;
         }
-        let has_document = |members| self.files.new.render(&action.node, members).is_ok_and(|new| new.hash == *hash);
+        let has_document =
+            |members| self.files.new.render(&action.node, members).is_ok_and(|new| new.document.hash() == hash);
         !has_document(&self.members) && !has_document(&self.prepared.known.members)
     }
 
@@ -372,15 +372,21 @@ impl<'a> Planner<'a> {
     }
 
     /// `None` if the node changes without a rollout.
-    fn edit(&self, node: &DesiredNode, record: &NodeRecord, role: Role, planned: &[String]) -> Option<Edit> {
-        let old = self.comparison.applied(&node.name, Verb::Configure);
-        let rendered = self.comparison.rendered(&node.name, 0);
-        let new = rendered.as_ref().and_then(|rendered| parse_document(&rendered.document).ok()).unwrap_or_default();
+    fn guarded_change(
+        &self,
+        node: &DesiredNode,
+        record: &NodeRecord,
+        role: Role,
+        steps: &[String],
+    ) -> Option<GuardedChange> {
+        // A node that cannot be rendered yet may get any edit.
+        let planned = self.prepared.edits.of(&node.name);
+        let edit = planned.map(|planned| &*planned.from_record);
 
         let settings = settings(self.files.new, &node.group);
         // Nodes enter and leave a VPN together, and their former documents have addresses that no longer exist.
         let moves = self.prepared.vpn.moves(&self.prepared.observation, &node.name);
-        let may_lock_out = differs(&node.recipes.access, [&old, &new.steps]);
+        let may_lock_out = edit.map_or(!node.recipes.access.is_empty(), |edit| differs(&node.recipes.access, edit));
         if moves || !(settings.is_on || may_lock_out) {
             return None;
         }
@@ -389,40 +395,37 @@ impl<'a> Planner<'a> {
         let may_join = role != Role::Repair && !node.recipes.one_at_a_time && !may_lock_out;
         let role = if may_join && self.partners(&node.name).is_some() { Role::Together } else { role };
 
-        let check = rendered.as_ref().and_then(|rendered| revert_script(record, rendered));
-        let ended = Withheld::between(&old, &new.steps, new.prunes);
-        let mut notices = notices::of_access(&old, &new, &ended);
-        if let Some(rendered) = rendered.as_ref().filter(|_| is_protected(record, node)) {
-            notices.extend(notices::of_commands(&old, &new.steps, &rendered.origins));
+        let mut notices = edit.map(notices::of_access).unwrap_or_default();
+        if let Some(planned) = planned.filter(|_| is_protected(record, node)) {
+            notices.extend(notices::of_commands(&planned.from_record, &planned.rendered.origins));
         }
-
-        let watch =
-            runs_programs(&old, &new.steps, planned).then(|| settings.watch.unwrap_or(self.engine.config.limits.watch));
-        // An earlier revert may have left a replacement of ended access, which the record does not show.
-        let drifted = self.prepared.replies.get(&node.name).into_iter().flatten().flat_map(|status| &status.drifted);
-        let drifted: Vec<Step> =
-            drifted.filter_map(|id| old.iter().find(|step| step.id.as_str() == id).cloned()).collect();
-        let is_unrecorded = self.has_unrecorded_document(record);
-        let uncertain = if is_unrecorded { &old } else { &drifted };
-        let may_have_more = Withheld::between(uncertain, &[], true).needs_steps();
-        let needs_steps = ended.needs_steps() || may_have_more;
-        let ends_access = is_unrecorded
-            || may_have_more
-            || !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
-        let revocation = rendered.filter(|_| ends_access).map(|rendered| Revocation {
-            document: Redacted::new(rendered.document),
-            hash: rendered.hash,
-            needs_steps,
-        });
-        Some(Edit {
+        let is_watched = settings.is_on && edit.is_none_or(|edit| runs_programs(edit, steps));
+        Some(GuardedChange {
             role,
             confirm_within: settings.confirm_within,
-            watch: watch.filter(|_| settings.is_on),
+            watch: is_watched.then(|| settings.watch.unwrap_or(self.engine.config.limits.watch)),
             obstacle: self.irreversible(&node.name).or_else(|| Self::obstacle(node, record)),
-            check,
-            revocation,
+            check: planned.and_then(|planned| revert_script(record, planned)),
+            revocation: edit.and_then(|edit| self.revocation(record, edit)),
             degraded: None,
             notices,
+        })
+    }
+
+    /// `None` if the edit is known to end no access.
+    fn revocation(&self, record: &NodeRecord, edit: &NodeEdit) -> Option<Revocation> {
+        // An earlier revert may have left a replacement of ended access, which the record does not show.
+        let drifted = self.prepared.replies.get(&record.name).into_iter().flatten().flat_map(|status| &status.drifted);
+        let drifted: BTreeSet<&str> = drifted.map(String::as_str).collect();
+        let is_unrecorded = self.has_unrecorded_document(record);
+        let uncertain = edit.applied_steps().iter().filter(|step| is_unrecorded || drifted.contains(step.id.as_str()));
+        let uncertain: Vec<Step> = uncertain.cloned().collect();
+        let may_have_more = edit.has_unknown_past() || Withheld::between(&uncertain, &[], true).needs_steps();
+
+        (is_unrecorded || may_have_more || edit.reverted().is_some()).then(|| Revocation {
+            document: Redacted::new(edit.next.text().to_owned()),
+            hash: edit.next.hash().to_owned(),
+            needs_steps: edit.access.ended.needs_steps() || may_have_more,
         })
     }
 

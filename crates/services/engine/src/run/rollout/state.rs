@@ -20,7 +20,7 @@ pub(crate) struct Rollout {
     pub(crate) groups: Vec<GroupRollout>,
     /// The order of a revert: each group comes after those that it needs.
     pub(crate) order: Vec<GroupRules>,
-    pub(crate) edits: BTreeMap<NodeName, Edit>,
+    pub(crate) edits: BTreeMap<NodeName, GuardedChange>,
     /// What the last good file says about the nodes that may have to return to it.
     pub(crate) former: BTreeMap<NodeName, Former>,
     pub(crate) former_file: Option<Arc<Compiled>>,
@@ -63,8 +63,8 @@ pub(crate) enum Role {
     Repair,
 }
 
-/// The change of one node.
-pub(crate) struct Edit {
+/// How the rollout guards the edit of one node.
+pub(crate) struct GuardedChange {
     pub(crate) role: Role,
     pub(crate) confirm_within: Duration,
     /// How long the first node is watched. `None` if the edit runs no command, and reloads or restarts nothing.
@@ -149,7 +149,7 @@ pub(crate) struct OpenTrial {
 
 impl Rollout {
     /// The node's change, until it has become ready with it.
-    pub(crate) fn due(&self, node: &NodeName) -> Option<&Edit> {
+    pub(crate) fn due(&self, node: &NodeName) -> Option<&GuardedChange> {
         self.edits.get(node).filter(|_| !self.progress.lock().passed.contains(node))
     }
 

@@ -3,7 +3,7 @@
 //! All nodes move at once, and their former documents have addresses that no longer exist. So nothing could stop such an
 //! edit, or take it back.
 
-use muster_cloudinit::{Reload, Step, StepKind, Unit, parse_document};
+use muster_cloudinit::{Reload, Step, StepKind, Unit, WatchedFiles};
 use muster_types::{NodeName, fold};
 
 use crate::EngineError;
@@ -13,13 +13,16 @@ use crate::compile::{DesiredNode, Rendered};
 pub(super) fn has_other_edits(node: &DesiredNode, former: &Rendered, new: &Rendered) -> bool {
     let comparable = |step: Step| match step.kind {
         StepKind::File(file) if node.recipes.access.iter().any(|access| access.files.contains(&file.path)) => None,
-        StepKind::Reload(reload) => Some(StepKind::Reload(Reload { watched: Vec::new(), ..reload })),
-        StepKind::Unit(unit) => Some(StepKind::Unit(Unit { watched: Vec::new(), ..unit })),
+        StepKind::Reload(reload) => {
+            Some(StepKind::Reload(Reload { watched: Vec::new(), watching: WatchedFiles::default(), ..reload }))
+        }
+        StepKind::Unit(unit) => {
+            Some(StepKind::Unit(Unit { watched: Vec::new(), watching: WatchedFiles::default(), ..unit }))
+        }
         kind => Some(kind),
     };
     let steps = |rendered: &Rendered| -> Vec<StepKind> {
-        let steps = parse_document(&rendered.document).unwrap_or_default().steps;
-        steps.into_iter().filter_map(comparable).collect()
+        rendered.document.steps.iter().cloned().filter_map(comparable).collect()
     };
     former.checks != new.checks || former.outside != new.outside || steps(former) != steps(new)
 }

@@ -1,9 +1,10 @@
-//! Compares a node's configuration with its next one, and finds the rules that the difference concerns. Pure.
+//! Finds the rules of recipes and the validators that the edit of a node concerns. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{ConfigPhase, Origins, RecipeRules, RecipeVars, StatusReply};
-use muster_cloudinit::{Class, CloudConfig, FileStep, Purpose, Step, StepId, StepKind, migrations, parse_document};
+use muster_cloudinit::edit::NodeEdit;
+use muster_cloudinit::{Class, CloudConfig, FileStep, Purpose, Step, StepId, StepKind, migrations};
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
 
@@ -11,6 +12,7 @@ use super::recorded_vars::{self, InstalledRecipe};
 use crate::agents::link::Replies;
 use crate::compile::Rendered;
 use crate::inspect::observe::Observation;
+use crate::stored::{self, Applied};
 
 /// What is known of a machine before its change. The default is a new machine.
 #[derive(Clone, Copy, Default)]
@@ -22,7 +24,8 @@ pub(crate) struct Before<'a> {
     pub(crate) is_rollback: bool,
 }
 
-pub(crate) struct Edit {
+/// An edit as checks and validators see it, with the repairs that the node makes besides.
+pub(crate) struct CheckedChange {
     pub(super) old: CloudConfig,
     pub(super) new: CloudConfig,
     pub(super) origins: Origins,
@@ -34,6 +37,10 @@ pub(crate) struct Edit {
     pub(super) unrecorded: Option<String>,
     /// The steps of the new document that may run.
     running: BTreeSet<StepId>,
+    /// The positions in `new` of the steps that write each path.
+    writers: BTreeMap<String, Vec<usize>>,
+    /// See [`NodeEdit::copied_files`].
+    copied_files: BTreeSet<String>,
     /// Whether the node keeps the document that it has.
     pub(super) is_repair: bool,
     /// Whether its last configuration or its health checks have failed.
@@ -47,7 +54,8 @@ pub(super) fn file_of(step: &Step) -> Option<&FileStep> {
 }
 
 /// The document as the `check` of a recipe sees it, with files that show the versions of its software.
-fn for_checks(mut document: CloudConfig) -> CloudConfig {
+fn for_checks(document: &CloudConfig) -> CloudConfig {
+    let mut document = document.clone();
     let mut files = Vec::new();
     for step in &document.steps {
         files.extend(migrations::setup_file(step));
@@ -73,20 +81,23 @@ impl<'a> Before<'a> {
     }
 }
 
-impl Edit {
-    /// `None` if there are no rules, or if the agent will refuse the document anyway.
-    pub(crate) fn new(before: Before<'_>, rendered: &Rendered) -> Option<Self> {
+impl CheckedChange {
+    /// For a document that the plan has no edit for. `None` if there are no rules.
+    pub(crate) fn of_document(before: Before<'_>, rendered: &Rendered) -> Option<Self> {
         if rendered.origins.rules.is_empty() && !before.is_rollback {
             return None;
         }
-        let new = for_checks(parse_document(&rendered.document).ok()?);
-        let old = before.record.and_then(|record| parse_document(record.document.as_ref()?.expose()).ok());
-        let old = for_checks(old.unwrap_or_default());
+        let applied = before.record.map_or(Applied::Nothing, stored::applied);
+        Self::new(before, rendered, &NodeEdit::between(applied, &rendered.document))
+    }
 
+    /// `edit` leads from the record of `before` to `rendered`. `None` if there are no rules.
+    pub(crate) fn new(before: Before<'_>, rendered: &Rendered, edit: &NodeEdit) -> Option<Self> {
+        let hash = rendered.document.hash();
         let recorded = before.record.and_then(|record| record.document_hash.as_ref());
         let config = before.status.and_then(|status| status.config.as_ref());
         // A failed or killed run has left this document, so any file may differ from the record.
-        let unrecorded = config.map(|it| &it.hash).filter(|hash| Some(*hash) != recorded && **hash != rendered.hash);
+        let unrecorded = config.map(|it| &it.hash).filter(|found| Some(*found) != recorded && *found != hash);
         let vars_of = |hash: &String| recorded_vars::of_document(before.record?, hash);
         let installed_with = |hash: &String| recorded_vars::installed(before.record?, hash);
         let installed = unrecorded.or(recorded).filter(|_| before.is_rollback).and_then(installed_with);
@@ -94,23 +105,40 @@ impl Edit {
             return None;
         }
 
+        let new = for_checks(&edit.next);
+        let old = edit.applied.as_deref().map(for_checks).unwrap_or_default();
+        let added_files = new.steps.len() - edit.next.steps.len();
         let known: BTreeSet<_> = old.steps.iter().map(|step| &step.hash).collect();
-        let mut running: Vec<&Step> = Vec::new();
-        for step in &new.steps {
-            let has_drifted = before.status.is_some_and(|it| it.drifted.iter().any(|id| id == step.id.as_str()));
-            let is_due =
-                file_of(step).is_some() && unrecorded.is_some() || running.iter().any(|earlier| step.watches(earlier));
-            if has_drifted || is_due || !known.contains(&step.hash) {
-                running.push(step);
+        let drifted: BTreeSet<&str> = before.status.iter().flat_map(|it| &it.drifted).map(String::as_str).collect();
+        let mut running = BTreeSet::new();
+        let mut repaired: Vec<&Step> = Vec::new();
+        let mut writers: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (position, step) in new.steps.iter().enumerate() {
+            if let Some(path) = step.file() {
+                writers.entry(path.clone()).or_default().push(position);
+            }
+
+            // A step changes with the steps that it watches, so only their repairs have to be looked for.
+            let is_changed = if position < added_files { !known.contains(&step.hash) } else { edit.is_changed(step) };
+            if is_changed {
+                running.insert(step.id.clone());
+            } else if drifted.contains(step.id.as_str())
+                || file_of(step).is_some() && unrecorded.is_some()
+                || step.kind.watcher().is_some() && repaired.iter().any(|earlier| step.watches(earlier))
+            {
+                running.insert(step.id.clone());
+                repaired.push(step);
             }
         }
 
         Some(Self {
-            running: running.iter().map(|step| step.id.clone()).collect(),
+            running,
+            writers,
+            copied_files: edit.copied_files.clone(),
             old_vars: unrecorded.and_then(vars_of).or_else(|| vars_of(recorded?)).unwrap_or_default(),
             installed: installed.unwrap_or_default(),
             unrecorded: unrecorded.cloned(),
-            is_repair: recorded == Some(&rendered.hash) && unrecorded.is_none(),
+            is_repair: recorded.is_some_and(|recorded| recorded == hash) && unrecorded.is_none(),
             is_failing: before.fails_health_checks || config.is_some_and(|it| it.phase != ConfigPhase::Done),
             is_first: recorded.is_none() && config.is_none_or(|it| it.phase != ConfigPhase::Done),
             origins: rendered.origins.clone(),
@@ -127,12 +155,19 @@ impl Edit {
         self.new.steps.iter().filter(|step| self.runs(step))
     }
 
+    /// The steps of the new document that write this path.
+    pub(super) fn writers_of(&self, path: &str) -> impl Iterator<Item = &Step> {
+        self.writers.get(path).into_iter().flatten().map(|position| &self.new.steps[*position])
+    }
+
     /// The files that the node deletes.
     pub(super) fn deleted(&self) -> BTreeSet<&String> {
         let wanted: BTreeSet<&String> = self.new.steps.iter().filter_map(Step::file).collect();
         let whole = self.old.steps.iter().filter_map(file_of).filter(|file| !file.append).map(|file| &file.path);
         let links = self.old.steps.iter().filter(|step| matches!(step.kind, StepKind::Link(_))).filter_map(Step::file);
-        let left = whole.chain(links).filter(|path| self.new.prunes && !wanted.contains(path));
+        let left = whole
+            .chain(links)
+            .filter(|path| self.new.prunes && !wanted.contains(path) && !self.copied_files.contains(*path));
         left.chain(self.running().filter(|step| matches!(step.kind, StepKind::Absent(_))).filter_map(Step::file))
             .collect()
     }
