@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use futures_util::future::try_join_all;
 use muster_store::contract::fixture::{cluster, node};
-use muster_store::{ClusterRecord, LeaseHolder, NodeRecord, Store as _};
+use muster_store::{ClusterRecord, LeaseHolder, NodeRecord, Store as _, StoredText};
 use muster_store_sql::SqlStore;
 use muster_testkit::{PATIENCE, Postgres, Running, Sandbox};
-use muster_types::{ClusterName, Phase, Redacted, Timestamp};
+use muster_types::{ClusterName, Phase, Timestamp};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
@@ -121,7 +121,7 @@ async fn fill(args: &Args, store: &SqlStore) -> Result<()> {
         let name = ClusterName::new(format!("cluster{number}"))?;
         let lease = store.acquire(&name, &holder, 600_000).await?;
         store.put_cluster(&ClusterRecord { name: name.clone(), ..cluster() }, lease.generation).await?;
-        let document = Some(Redacted::new("x".repeat(DOCUMENT_BYTES)));
+        let document = Some(StoredText::new("x".repeat(DOCUMENT_BYTES)));
         let record = |index| NodeRecord {
             cluster: name.clone(),
             phase: Phase::Ready,
