@@ -1,16 +1,17 @@
 //! Parses a cloud-config and turns it into a list of steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use muster_doc::{Diagnostic, SourceMap, Tree, codes};
 use sha2::{Digest as _, Sha256};
 
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
+use crate::kinds::earlier::Earlier;
 use crate::{Followed, Purpose, Step, StepId, StepKind, keys, migrations, read};
 
 /// Maximum number of steps in a document.
-pub const STEPS_MAX: usize = 2_000;
+pub const STEPS_MAX: usize = 50_000;
 
 /// The steps of a cloud-config, in execution order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,6 +26,7 @@ pub struct CloudConfig {
 }
 
 impl CloudConfig {
+    /// Searches all steps, so a caller with many ids makes a map instead.
     pub fn step(&self, id: &str) -> Option<&Step> {
         self.steps.iter().find(|step| step.id.as_str() == id)
     }
@@ -79,7 +81,7 @@ fn refuse_too_many(fields: &mut Fields, tree: &Tree, drafts: &[Draft]) {
         let kind = match if is_credential { Purpose::Account } else { draft.kind.declared().purpose() } {
             Purpose::Account => ("users, their passwords and groups", "keep so many users in a directory such as LDAP"),
             Purpose::File | Purpose::Folder => {
-                ("files and folders", "let the nodes fetch a large tree, with `git`, or with `url` and `unpack`")
+                ("files and folders", "copy many files as one tree, with a folder as its `source`")
             }
             Purpose::BootCommand | Purpose::Command => ("commands", "combine the commands into one script"),
             Purpose::Mount => ("mounts", "mount a folder above them, or use an automounter"),
@@ -106,26 +108,25 @@ pub fn read_step(entry: &Tree) -> Option<Step> {
 
 fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
     mark_followed(&mut drafts);
-    let mut taken = BTreeSet::new();
-    let mut steps: Vec<Step> = Vec::with_capacity(drafts.len());
+    let mut taken = BTreeMap::new();
+    let mut earlier = Earlier::default();
     for Draft { name, mut kind, class, undo, .. } in drafts {
-        kind.link(&steps);
+        kind.link(&earlier);
         let hash = kind.declared().hash();
-        let id = StepId(unique(&name, &mut taken));
-        steps.push(Step { id, hash, kind, class, undo });
+        let id = StepId(unique(name, &mut taken));
+        earlier.push(Step { id, hash, kind, class, undo });
     }
-    steps
+    earlier.into_steps()
 }
 
-/// The second `write_files[/etc/motd]` becomes `write_files[/etc/motd]#2`.
-fn unique(name: &str, taken: &mut BTreeSet<String>) -> String {
-    let mut id = name.to_owned();
-    let mut count = 1;
-    while !taken.insert(id.clone()) {
-        count += 1;
-        id = format!("{name}#{count}");
+/// The second `write_files[/etc/motd]` becomes `write_files[/etc/motd]#2`. `taken` counts how often each id was wanted.
+fn unique(name: String, taken: &mut BTreeMap<String, usize>) -> String {
+    let count = taken.entry(name.clone()).or_default();
+    *count += 1;
+    match *count {
+        1 => name,
+        count => unique(format!("{name}#{count}"), taken),
     }
-    id
 }
 
 fn mark_followed(drafts: &mut [Draft]) {

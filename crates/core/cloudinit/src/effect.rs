@@ -113,6 +113,13 @@ pub enum Item {
     PackageFile(String),
     /// What the command of this entry of `ensure` has done.
     Ensured(String),
+    /// A file or tree whose content the document names by its hash.
+    Copy {
+        path: String,
+        is_tree: bool,
+    },
+    /// The entries that have left the tree at this path, which is still in the document. Only its node knows them.
+    Leftovers(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -171,6 +178,8 @@ impl Item {
             | Self::Folder(path)
             | Self::Attribute { path, .. }
             | Self::Link(path)
+            | Self::Copy { path, .. }
+            | Self::Leftovers(path)
             | Self::Line { path, .. } => Some(path),
             _ => None,
         }
@@ -184,6 +193,11 @@ impl Item {
     /// Access ends whether or not a document asks for removals.
     pub fn gives_access(&self) -> bool {
         matches!(self, Self::Setting { field: AccountField::PrimaryGroup, .. })
+    }
+
+    /// Whether it is a copy, or a part of one.
+    pub fn is_copy(&self) -> bool {
+        matches!(self, Self::Copy { .. } | Self::Leftovers(_))
     }
 
     /// Whether undoing it runs a script.
@@ -234,7 +248,8 @@ impl Item {
         }
         match self {
             Self::Mode(path) | Self::Owner { path, .. } => {
-                wanted.iter().any(|item| matches!(item, Self::Owner { path: other, .. } if other == path))
+                let first = Self::Owner { path: path.clone(), user: None, group: None };
+                matches!(wanted.range(first..).next(), Some(Self::Owner { path: other, .. }) if other == path)
             }
             Self::Processes(id) | Self::FailedReload(id) => !wanted.contains(&Self::Reload(id.clone())),
             Self::MountFlags(point) => wanted.contains(&Self::Mount(point.clone())),
@@ -251,7 +266,9 @@ impl Item {
 impl fmt::Display for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(path) => write!(f, "file:{path}"),
+            Self::File(path) | Self::Copy { path, is_tree: false } => write!(f, "file:{path}"),
+            Self::Copy { path, is_tree: true } => write!(f, "tree:{path}"),
+            Self::Leftovers(path) => write!(f, "leftovers:{path}"),
             Self::Addition { path, sha256 } => write!(f, "lines:{path}:{sha256:.8}"),
             Self::Mode(path) | Self::Attribute { path, which: Attribute::Mode } => write!(f, "mode:{path}"),
             Self::Owner { path, .. } | Self::Attribute { path, .. } => write!(f, "owner:{path}"),

@@ -79,6 +79,10 @@ impl Step {
         if self.purpose() != Purpose::File {
             users.extend(self.kind.declared().access().into_iter().filter_map(|entry| entry.user));
         }
+        if let Some(owner) = self.copy().and_then(|copy| copy.owner.clone()) {
+            users.extend(owner.user);
+            groups.extend(owner.group);
+        }
         for effect in self.effects() {
             if let Item::Owner { user, group, .. } = effect.item {
                 users.extend(user);
@@ -105,10 +109,24 @@ impl Step {
         self.kind.file()
     }
 
-    /// Whether it has to run whenever this earlier step of its document runs.
+    /// Whether a node that has done the step of an `earlier` document has done this one too. That also holds for a unit or
+    /// reload whose files are the same, but come from other steps.
+    pub fn is_same_as(&self, earlier: &Self) -> bool {
+        self.hash == earlier.hash
+            || match (&self.kind, &earlier.kind) {
+                (StepKind::Unit(unit), StepKind::Unit(other)) => unit.is_same_as(other),
+                (StepKind::Reload(reload), StepKind::Reload(other)) => reload.is_same_as(other),
+                _ => false,
+            }
+    }
+
+    /// Whether it has to run whenever this earlier step of its document runs. After a tree, it has to run only if one of
+    /// the files that it watches there has changed.
     pub fn watches(&self, earlier: &Self) -> bool {
         self.kind.watcher().is_some_and(|watcher| {
-            earlier.file().is_some_and(|path| watcher.files.contains(path)) || watcher.steps.contains(&earlier.hash)
+            earlier.file().is_some_and(|path| watcher.files.contains(path))
+                || watcher.steps.contains(&earlier.hash)
+                || earlier.copy().is_some_and(|copy| watcher.trees.iter().any(|watched| watched.tree == copy.path))
         })
     }
 }
@@ -128,28 +146,26 @@ impl StepKind {
         if let Some(Output::Software(path)) = self.output() { Some(path) } else { self.file() }
     }
 
+    /// The same, or the path of its folder or tree.
+    pub(crate) fn place(&self) -> Option<&String> {
+        match self {
+            Self::Copy(copy) => Some(&copy.path),
+            Self::Folder(folder) => Some(&folder.0.path),
+            _ => self.filled_path(),
+        }
+    }
+
     /// Whether a unit or reload with this entry in `files` watches the step. A folder stands for all below it.
     pub(crate) fn is_named_by(&self, watched: &str) -> bool {
-        self.filled_path()
-            .is_some_and(|path| path.strip_prefix(watched).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+        let is_inside =
+            |path: &String| path.strip_prefix(watched).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        self.filled_path().is_some_and(is_inside) || matches!(self, Self::Copy(copy) if copy.is_tree_named_by(watched))
     }
 
     /// Whether observing it runs a command of the user, which may be slow.
     pub fn has_test(&self) -> bool {
         matches!(self, Self::Ensure(_))
     }
-}
-
-/// Replaces the folders among `files` by the files that steps write there. Returns the steps that install software there.
-pub(crate) fn watched_steps<'a>(files: &mut Vec<String>, earlier: &'a [Step]) -> Vec<&'a Step> {
-    let mut named: Vec<&Step> =
-        earlier.iter().filter(|step| files.iter().any(|path| step.kind.is_named_by(path))).collect();
-    files.retain(|path| !named.iter().any(|step| step.kind.is_named_by(path)));
-    files.extend(named.iter().filter_map(|step| step.file().cloned()));
-    files.sort();
-    files.dedup();
-    named.retain(|step| step.file().is_none());
-    named
 }
 
 /// Everything that these steps want on a node.

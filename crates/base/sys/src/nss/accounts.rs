@@ -225,6 +225,21 @@ impl<T> LocalEntries<T> {
         Self { entries, names, numbers, memberships: HashMap::new() }
     }
 
+    /// Adds an entry at the end, or replaces one by another with its name and number. Returns false for any other change.
+    fn update(&mut self, former: Option<&T>, new: T, identify: fn(&T) -> (&str, u32)) -> bool {
+        let (name, number) = identify(&new);
+        let Some(former) = former else {
+            self.names.entry(name.to_owned()).or_insert(self.entries.len());
+            self.numbers.entry(number).or_insert(self.entries.len());
+            self.entries.push(new);
+            return true;
+        };
+        let is_same = identify(former) == (name, number) && self.names.len() == self.entries.len();
+        let Some(&index) = self.names.get(name).filter(|_| is_same) else { return false };
+        self.entries[index] = new;
+        true
+    }
+
     /// The entry with this name or number. Names take precedence.
     pub fn find(&self, key: &str) -> Option<&T> {
         let index = self.names.get(key).or_else(|| self.numbers.get(&key.parse::<u32>().ok()?))?;
@@ -236,6 +251,13 @@ impl LocalEntries<User> {
     pub fn users(text: &str) -> Self {
         let users = text.lines().filter_map(|line| User::parse(line, true)).collect();
         Self::new(users, |user| (user.name.as_str(), user.uid))
+    }
+
+    /// Follows the change of one line. `former` is empty for a new last line. After `false`, the file has to be parsed anew.
+    pub fn update_users(&mut self, former: &str, new: &str) -> bool {
+        let known = User::parse(former, true);
+        let Some(user) = User::parse(new.trim_end_matches('\r'), true) else { return false };
+        known.is_some() != former.is_empty() && self.update(known.as_ref(), user, |user| (user.name.as_str(), user.uid))
     }
 }
 
@@ -249,6 +271,26 @@ impl LocalEntries<Group> {
             }
         }
         local
+    }
+
+    /// Like `update_users`. An existing group may only get one more member at its end.
+    pub fn update_groups(&mut self, former: &str, new: &str) -> bool {
+        if former.is_empty() {
+            let Some(group) = Group::parse(new).filter(|group| group.members.is_empty()) else { return false };
+            return self.update(None, group, |group| (group.name.as_str(), group.gid));
+        }
+        let is_plain = |member: &&str| !member.is_empty() && !member.contains([',', ':', ' ', '\r']);
+        let added = new.strip_prefix(former).filter(|_| former.matches(':').count() == 3);
+        let member = added.and_then(|added| if former.ends_with(':') { Some(added) } else { added.strip_prefix(',') });
+        let index = former.split(':').next().and_then(|name| self.names.get(name));
+        let Some((member, &index)) = member.filter(is_plain).zip(index) else { return false };
+        if self.names.len() != self.entries.len() {
+            return false;
+        }
+        let group = &mut self.entries[index];
+        group.members.push(member.to_owned());
+        self.memberships.entry(member.to_owned()).or_default().push(group.gid);
+        true
     }
 }
 

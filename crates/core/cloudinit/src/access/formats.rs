@@ -11,6 +11,25 @@ pub(super) enum Format {
     Exports,
 }
 
+/// The files of accounts.
+const DATABASES: [&str; 4] = ["/etc/group", "/etc/gshadow", "/etc/passwd", "/etc/shadow"];
+/// Parts of the names of files that plans examine for lockouts and for returning access.
+const EXAMINED_NAMES: [&str; 6] = ["authorized", "htpasswd", "logins", "pg_hba", "ssh", "sudoers"];
+
+/// Whether the file at this absolute path may give or end access. Revocations need all its text, whatever its size.
+pub fn gives_access(path: &str) -> bool {
+    format_of(path).is_some() || DATABASES.contains(&path)
+}
+
+/// Whether Muster needs the text of the file at this absolute path: for access, lockouts, units, exports or removals.
+pub fn is_read_by_muster(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    path.starts_with("/etc/")
+        || gives_access(path)
+        || path.split('/').any(|folder| matches!(folder, "ssh" | ".ssh"))
+        || EXAMINED_NAMES.iter().any(|part| name.contains(part))
+}
+
 /// Whether the only purpose of this file is to give access.
 pub(crate) fn lists_rights(path: &str) -> bool {
     matches!(format_of(path), Some(Format::Sudo | Format::Keys | Format::Logins | Format::Exports))

@@ -40,20 +40,6 @@ impl Grant {
         };
         Some(Self { user: user.to_owned(), kind })
     }
-
-    /// Whether one of these steps decides about it. A user who is listed without keys loses them by that step.
-    pub fn is_managed_by(&self, steps: &[Step]) -> bool {
-        steps.iter().any(|step| match (&self.kind, &step.kind) {
-            (GrantKind::Keys | GrantKind::Sudo | GrantKind::Account, StepKind::User(user)) => user.name == self.user,
-            (GrantKind::Keys, StepKind::AuthorizedKeys(keys)) => keys.user == self.user,
-            (GrantKind::Password, StepKind::Password(password)) => password.user == self.user,
-            (GrantKind::Group(name), StepKind::User(user)) => user.name == self.user && user.groups.contains(name),
-            (GrantKind::Group(name), StepKind::Group(group)) => {
-                group.name == *name && group.members.contains(&self.user)
-            }
-            _ => false,
-        })
-    }
 }
 
 impl fmt::Display for GrantKind {
@@ -92,6 +78,28 @@ pub fn grants(steps: &[Step]) -> BTreeSet<Grant> {
     super::of(steps).filter_map(grant).collect()
 }
 
+/// The grants that these steps decide about. A user who is listed without keys loses them by that step.
+pub fn managed_grants(steps: &[Step]) -> BTreeSet<Grant> {
+    let mut managed = BTreeSet::new();
+    let grant = |user: &String, kind| Grant { user: user.clone(), kind };
+    for step in steps {
+        match &step.kind {
+            StepKind::User(user) => {
+                let groups = user.groups.iter().cloned().map(GrantKind::Group);
+                let kinds = [GrantKind::Keys, GrantKind::Sudo, GrantKind::Account].into_iter().chain(groups);
+                managed.extend(kinds.map(|kind| grant(&user.name, kind)));
+            }
+            StepKind::AuthorizedKeys(keys) => managed.extend([grant(&keys.user, GrantKind::Keys)]),
+            StepKind::Password(password) => managed.extend([grant(&password.user, GrantKind::Password)]),
+            StepKind::Group(group) => {
+                managed.extend(group.members.iter().map(|user| grant(user, GrantKind::Group(group.name.clone()))));
+            }
+            _ => {}
+        }
+    }
+    managed
+}
+
 /// The SSH keys that these steps give to a user.
 pub fn keys_of<'a>(steps: &'a [Step], name: &str) -> impl Iterator<Item = &'a String> {
     steps.iter().flat_map(move |step| match &step.kind {
@@ -103,12 +111,7 @@ pub fn keys_of<'a>(steps: &'a [Step], name: &str) -> impl Iterator<Item = &'a St
 
 /// What the old steps have given and the new ones do not mention, sorted by user.
 pub fn revoked(old: &[Step], new: &[Step]) -> Vec<Grant> {
-    grants(old).into_iter().filter(|grant| !grant.is_managed_by(new)).collect()
-}
-
-/// Whether the new steps take any access away, be it only one of a user's keys or sudo rules.
-pub fn ends_access(old: &[Step], new: &[Step]) -> bool {
-    !losing_access(old, new).is_empty()
+    grants(old).difference(&managed_grants(new)).cloned().collect()
 }
 
 /// The users whose password the new steps replace or lock, or no longer set in a document that `prunes`.

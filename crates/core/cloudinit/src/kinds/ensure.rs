@@ -12,6 +12,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::unit::full_unit_name;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
@@ -140,7 +141,7 @@ impl Listed for Ensure {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

@@ -5,6 +5,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Watcher};
 use crate::step::{Class, Step, StepHash};
 
@@ -62,7 +63,7 @@ impl Listed for Sysctl {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

@@ -4,6 +4,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
+use super::owner::Owner;
 use super::unit::defined_unit;
 use crate::access::{Entry, lines_of};
 use crate::effect::{Item, Items};
@@ -42,13 +43,6 @@ pub enum Followed {
     ByWrite,
 }
 
-/// Names or numbers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Owner {
-    pub user: Option<String>,
-    pub group: Option<String>,
-}
-
 impl fmt::Debug for FileStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = f.debug_struct("FileStep");
@@ -72,6 +66,11 @@ impl FileStep {
     pub fn plain(path: String, content: impl Into<Vec<u8>>) -> Self {
         let content = content.into();
         Self { path, content, append: false, mode: None, private_mode: None, owner: None, followed: Followed::No }
+    }
+
+    /// Whether it decides the whole file, as a copy with the same content, mode and owner would.
+    pub fn is_plain_and_whole(&self) -> bool {
+        !self.append && self.private_mode.is_none() && self.followed != Followed::ByWrite
     }
 
     /// The mode that it has on a node without such a file. `None` means the default.
@@ -146,12 +145,5 @@ impl Declared for FileStep {
 
     fn execution(&self) -> Execution {
         Execution::Brief
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.user.as_deref().unwrap_or_default())?;
-        self.group.iter().try_for_each(|group| write!(f, ":{group}"))
     }
 }

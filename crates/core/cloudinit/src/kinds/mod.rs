@@ -3,11 +3,14 @@
 
 pub mod absent;
 pub mod command;
+pub mod copy;
+pub(crate) mod earlier;
 pub mod ensure;
 #[cfg(has_example_kind)]
 pub mod example;
 pub mod file;
 pub mod mount;
+pub mod owner;
 pub mod paths;
 pub mod reload;
 pub mod software;
@@ -20,6 +23,7 @@ use std::time::Duration;
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
+use self::earlier::{Earlier, WatchedTree};
 use crate::Source;
 use crate::access::Entry;
 use crate::draft::Draft;
@@ -61,7 +65,7 @@ pub(crate) trait Listed: Sized {
     fn source(&self) -> Option<Source>;
 
     /// Notes what it needs to know about the steps before it.
-    fn link(&mut self, earlier: &[Step]);
+    fn link(&mut self, earlier: &Earlier);
 
     fn watcher(&self) -> Option<Watcher>;
 }
@@ -76,6 +80,8 @@ pub(crate) enum Output<'a> {
 /// Where a step of the list runs, among those of cloud-config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Position {
+    /// Where an entry of `write_files` with the same path and `defer` would run.
+    WithFiles,
     BeforePackages,
     AfterPackages,
     /// After all accounts and mounts, and before the deferred files. Parents come first.
@@ -118,6 +124,7 @@ pub enum Execution {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watcher {
     pub files: Vec<String>,
+    pub trees: Vec<WatchedTree>,
     pub steps: Vec<StepHash>,
     /// What happens when one of the files is deleted or restored after it has left the document.
     pub on_removal: Option<Reaction>,
@@ -128,7 +135,7 @@ pub struct Watcher {
 #[serde(rename_all = "snake_case")]
 pub enum Reaction {
     Command(Redacted<String>),
-    /// A running unit is reloaded for the files in `reloaded`, and restarted for others, if `before` succeeds.
+    /// A running unit is reloaded for the files at or below the paths in `reloaded`, and restarted for others, if `before` succeeds.
     Unit {
         name: String,
         reloaded: Vec<String>,
@@ -155,7 +162,7 @@ macro_rules! kinds {
                 }
             }
 
-            pub(crate) fn link(&mut self, earlier: &[Step]) {
+            pub(crate) fn link(&mut self, earlier: &Earlier) {
                 match self {
                     $(Self::$name(_))|* => {}
                     $($(#[$condition])? Self::$listed(kind) => kind.link(earlier),)*
@@ -224,6 +231,7 @@ kinds! {
         PowerState(system::power_state::PowerState),
     }
     listed {
+        "copies" => Copy(copy::Copied),
         "repositories" => Repository(software::repository::Repository),
         "archives" => Archive(software::archive::Archive),
         "pip" => Pip(software::pip::Pip),

@@ -1,5 +1,6 @@
 //! Declares a command that makes files take effect.
 
+use std::fmt;
 use std::time::Duration;
 
 use muster_doc::{Tree, codes};
@@ -10,9 +11,9 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::{Earlier, WatchedFiles};
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Reaction, Watcher};
 use crate::read::shell;
-use crate::step::watched_steps;
 use crate::step::{Class, Step, StepHash};
 
 /// Longest name of a reload step.
@@ -31,7 +32,7 @@ const RELOADING: [&str; 8] = [
 ];
 
 /// A command that runs once at first, and again whenever one of its files has been written since its last run.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Reload {
     /// Files from `write_files`, absolute and sorted.
     pub files: Vec<String>,
@@ -45,17 +46,49 @@ pub struct Reload {
     pub installed: Vec<StepHash>,
     /// Whether it also runs after it has left together with its files.
     pub runs_on_removal: bool,
+    pub watching: WatchedFiles,
+}
+
+impl Reload {
+    /// A reload that Muster adds for files of its own.
+    pub(crate) fn of_files(files: Vec<String>, text: String) -> Self {
+        Self {
+            files,
+            text,
+            timeout: None,
+            watched: Vec::new(),
+            installed: Vec::new(),
+            runs_on_removal: false,
+            watching: WatchedFiles::default(),
+        }
+    }
+
+    /// Whether both would do the same with the same files.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.text == other.text && self.installed == other.installed && self.watching.is_same_as(&other.watching)
+    }
+}
+
+impl fmt::Debug for Reload {
+    /// Leaves out the sums, which only repeat what `watched` says.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { files, text, timeout, watched, installed, runs_on_removal, watching } = self;
+        let mut fields = f.debug_struct("Reload");
+        fields.field("files", files).field("text", text).field("timeout", timeout).field("watched", watched);
+        if !watching.trees.is_empty() {
+            fields.field("trees", &watching.trees);
+        }
+        fields.field("installed", installed).field("runs_on_removal", runs_on_removal).finish()
+    }
 }
 
 impl Declared for Reload {
     /// Includes the hashes of the steps that write the files, so that a change to a file changes this step.
     fn hash(&self) -> StepHash {
         let watched: Vec<String> = self.watched.iter().chain(&self.installed).map(StepHash::to_string).collect();
-        Fingerprint::new("reload")
-            .text("text", &self.text)
-            .list("files", &self.files)
-            .list("watched", &watched)
-            .finish()
+        let print =
+            Fingerprint::new("reload").text("text", &self.text).list("files", &self.files).list("watched", &watched);
+        self.watching.add_to(print).finish()
     }
 
     fn items(&self, step: &Step) -> Items {
@@ -99,7 +132,7 @@ impl Listed for Reload {
             return None;
         };
         let text = shell(fields, "command", command).filter(|text| is_command(fields, command, text))?;
-        Some(Self { files, text, timeout, watched: Vec::new(), installed: Vec::new(), runs_on_removal })
+        Some(Self { timeout, runs_on_removal, ..Self::of_files(files, text) })
     }
 
     fn position(&self) -> Position {
@@ -114,15 +147,16 @@ impl Listed for Reload {
         None
     }
 
-    fn link(&mut self, earlier: &[Step]) {
-        self.installed = watched_steps(&mut self.files, earlier).into_iter().map(|step| step.hash.clone()).collect();
-        let watched = earlier.iter().filter(|step| step.file().is_some_and(|path| self.files.contains(path)));
-        self.watched = watched.map(|step| step.hash.clone()).collect();
+    fn link(&mut self, earlier: &Earlier) {
+        let software = earlier.expand(&mut self.files, &mut self.watching);
+        self.installed = software.into_iter().map(|step| step.hash.clone()).collect();
+        self.watched = earlier.writers(&self.files, &mut self.watching);
     }
 
     fn watcher(&self) -> Option<Watcher> {
         let on_removal = self.runs_on_removal.then(|| Reaction::Command(Redacted::new(self.text.clone())));
-        Some(Watcher { files: self.files.clone(), steps: self.installed.clone(), on_removal })
+        let trees = self.watching.trees.clone();
+        Some(Watcher { files: self.files.clone(), trees, steps: self.installed.clone(), on_removal })
     }
 }
 

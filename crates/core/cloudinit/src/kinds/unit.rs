@@ -9,8 +9,8 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::{Earlier, WatchedFiles};
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Reaction, Watcher};
-use crate::step::watched_steps;
 use crate::step::{Class, Step, StepHash};
 
 /// The folder for the unit files and drop-ins of administrators.
@@ -44,6 +44,7 @@ pub struct Unit {
     pub watched: Vec<StepHash>,
     /// The hashes of the steps of `software`.
     pub installed: Vec<StepHash>,
+    pub watching: WatchedFiles,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +125,14 @@ impl Unit {
         self.files.sort();
     }
 
+    /// Whether both would do the same with the same files.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        (&self.name, self.state, self.reloads) == (&other.name, other.state, other.reloads)
+            && self.before == other.before
+            && self.installed == other.installed
+            && self.watching.is_same_as(&other.watching)
+    }
+
     fn watched_files(&self) -> Vec<String> {
         let implied = self.definitions(&self.name).filter(|path| !self.files.contains(path));
         self.files.iter().chain(implied).cloned().collect()
@@ -133,14 +142,14 @@ impl Unit {
 impl Declared for Unit {
     fn hash(&self) -> StepHash {
         let watched: Vec<String> = self.watched.iter().chain(&self.installed).map(StepHash::to_string).collect();
-        Fingerprint::new("unit")
+        let print = Fingerprint::new("unit")
             .text("name", &self.name)
             .flag("runs", self.state == UnitState::Running)
             .flag("masked", self.state == UnitState::Masked)
             .flag("reloads", self.reloads)
             .list("before", &self.before)
-            .list("watched", &watched)
-            .finish()
+            .list("watched", &watched);
+        self.watching.add_to(print).finish()
     }
 
     fn items(&self, _: &Step) -> Items {
@@ -191,6 +200,7 @@ impl Listed for Unit {
             unit_files: Vec::new(),
             watched: Vec::new(),
             installed: Vec::new(),
+            watching: WatchedFiles::default(),
         })
     }
 
@@ -206,25 +216,26 @@ impl Listed for Unit {
         None
     }
 
-    fn link(&mut self, earlier: &[Step]) {
-        let named = watched_steps(&mut self.files, earlier).into_iter().map(|step| step.id.to_string());
-        self.software.extend(named);
-        let paths = earlier.iter().filter_map(Step::file);
-        self.unit_files =
-            paths.filter(|path| path.starts_with(UNIT_FILES) && *path != UNWATCHED_DROP_IN).cloned().collect();
+    fn link(&mut self, earlier: &Earlier) {
+        let named = earlier.expand(&mut self.files, &mut self.watching);
+        self.software.extend(named.into_iter().map(|step| step.id.to_string()));
+        self.unit_files = earlier.files_in(UNIT_FILES);
+        self.unit_files
+            .retain(|path| path.starts_with(UNIT_FILES) && !path.ends_with('/') && path != UNWATCHED_DROP_IN);
+        self.watched = earlier.writers(&self.watched_files(), &mut self.watching);
 
-        let files = self.watched_files();
-        let watched = earlier.iter().filter(|step| step.file().is_some_and(|path| files.contains(path)));
-        self.watched = watched.map(|step| step.hash.clone()).collect();
-
-        let software = earlier.iter().filter(|step| self.software.contains(&step.id.0));
-        self.installed = software.map(|step| step.hash.clone()).collect();
+        if !self.software.is_empty() {
+            let software = earlier.steps().iter().filter(|step| self.software.contains(&step.id.0));
+            self.installed = software.map(|step| step.hash.clone()).collect();
+        }
     }
 
     fn watcher(&self) -> Option<Watcher> {
-        let reloaded = if self.reloads { self.files.clone() } else { Vec::new() };
+        let trees = self.watching.trees.clone();
+        let named = self.files.iter().chain(trees.iter().map(|tree| &tree.named));
+        let reloaded = if self.reloads { named.cloned().collect() } else { Vec::new() };
         let before = self.before.iter().cloned().map(Redacted::new).collect();
         let on_removal = Some(Reaction::Unit { name: self.name.clone(), reloaded, before });
-        Some(Watcher { files: self.watched_files(), steps: self.installed.clone(), on_removal })
+        Some(Watcher { files: self.watched_files(), trees, steps: self.installed.clone(), on_removal })
     }
 }

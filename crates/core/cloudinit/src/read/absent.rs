@@ -14,6 +14,7 @@ use crate::{Absent, StepKind};
 pub(crate) fn read(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Draft> {
     let list = present(tree, "muster").and_then(|block| present(block, "absent"));
     let items = list.and_then(|tree| fields.list(tree, "`absent`")).unwrap_or_default();
+    let written: BTreeSet<&String> = before.iter().filter_map(|draft| draft.kind.file()).collect();
     let mut paths = BTreeSet::new();
     for item in items.iter().filter(|item| !item.is_null()) {
         let Some(text) = fields.text(item, "an item of `absent`") else { continue };
@@ -27,7 +28,7 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Dr
                 format!("`{path}` belongs to Muster"),
                 "remove this entry; the agent needs its files",
             );
-        } else if before.iter().any(|draft| draft.kind.file() == Some(&path)) {
+        } else if written.contains(&path) {
             let hint = "remove one of the two; a recipe of the group may write it";
             fields.unsuitable(item, format!("`{path}` is both written and declared absent"), hint);
         } else {

@@ -1,6 +1,6 @@
 //! Reads groups, users, SSH keys and passwords, and resolves references between them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Key, Node, Tree};
 
@@ -14,9 +14,7 @@ use crate::{AuthorizedKeys, Group, Reload, StepKind};
 pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     let mut groups = groups(fields, tree);
     let mut made = users::read(fields, tree);
-    for group in &mut groups {
-        give_members(group, &mut made);
-    }
+    give_members(&mut groups, &mut made);
     let lone_keys = authorized_keys(fields, tree, &mut made);
     let default = made.iter().find(|user| user.default).map(|user| user.user.name.clone());
     let passwords = passwords::read(fields, tree, default.as_deref());
@@ -24,11 +22,12 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
         .into_iter()
         .map(|group| Draft::converge(format!("groups[{}]", group.name), StepKind::Group(group)))
         .collect();
-    let deferred: Vec<String> =
+    let deferred: BTreeSet<String> =
         made.iter().filter(|draft| draft.is_deferred).map(|draft| draft.user.name.clone()).collect();
+    let set_later: BTreeSet<String> = passwords.iter().filter_map(user_of_password).cloned().collect();
     for UserDraft { user, mut password, .. } in made {
         let name = format!("users[{}]", user.name);
-        password.set_later = passwords.iter().any(|later| sets_password(later, &user.name));
+        password.set_later = set_later.contains(&user.name);
         drafts.push(Draft::converge(&name, StepKind::User(user)));
         drafts.push(Draft::converge(format!("{name}.password"), StepKind::Password(password)));
     }
@@ -46,19 +45,23 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     drafts
 }
 
-fn sets_password(draft: &Draft, user: &str) -> bool {
-    matches!(&draft.kind, StepKind::Password(password) if password.user == user)
+fn user_of_password(draft: &Draft) -> Option<&String> {
+    if let StepKind::Password(password) = &draft.kind { Some(&password.user) } else { None }
 }
 
 /// Members that the document itself creates do not exist yet when the group is created, so they list the group instead.
-fn give_members(group: &mut Group, users: &mut [UserDraft]) {
-    group.members.retain(|member| {
-        let Some(user) = users.iter_mut().find(|user| user.user.name == *member) else { return true };
-        if !user.user.groups.contains(&group.name) {
-            user.user.groups.push(group.name.clone());
-        }
-        false
-    });
+fn give_members(groups: &mut [Group], users: &mut [UserDraft]) {
+    let mut users: BTreeMap<String, &mut Vec<String>> =
+        users.iter_mut().map(|draft| (draft.user.name.clone(), &mut draft.user.groups)).collect();
+    for Group { name, members } in groups {
+        members.retain(|member| {
+            let Some(own) = users.get_mut(member) else { return true };
+            if !own.contains(name) {
+                own.push(name.clone());
+            }
+            false
+        });
+    }
 }
 
 /// Accepts a comma-separated string, a list of names and of mappings from name to members, or one such mapping.
@@ -85,6 +88,20 @@ fn groups(fields: &mut Fields, tree: &Tree) -> Vec<Group> {
             }
         }
     }
+    joined(groups)
+}
+
+/// A group that is named again keeps its first position, and gets the further members.
+fn joined(entries: Vec<Group>) -> Vec<Group> {
+    let mut groups: Vec<Group> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for Group { name, members } in entries {
+        let at = *positions.entry(name.clone()).or_insert_with(|| {
+            groups.push(Group { name, members: Vec::new() });
+            groups.len() - 1
+        });
+        groups[at].members.extend(members);
+    }
     groups
 }
 
@@ -102,10 +119,7 @@ fn add_group(fields: &mut Fields, place: &Tree, name: String, members: Vec<Strin
         fields.unsuitable(place, message, "use lower-case letters, digits, dashes and underscores");
         return;
     }
-    match groups.iter_mut().find(|group| group.name == name) {
-        Some(group) => group.members.extend(members),
-        None => groups.push(Group { name, members }),
-    }
+    groups.push(Group { name, members });
 }
 
 /// Top-level keys belong to the default user, or to root if the document defines none.
@@ -167,13 +181,6 @@ pub(crate) fn ssh_reload(before: &[Draft]) -> Option<Draft> {
     });
     let files: BTreeSet<String> = files.collect();
     // sshd is reloaded whenever one of its files is undone.
-    let kind = Reload {
-        installed: Vec::new(),
-        files: files.into_iter().collect(),
-        text: crate::host::SSHD_RELOAD_STEP.to_owned(),
-        timeout: None,
-        watched: Vec::new(),
-        runs_on_removal: false,
-    };
+    let kind = Reload::of_files(files.into_iter().collect(), crate::host::SSHD_RELOAD_STEP.to_owned());
     (!kind.files.is_empty()).then(|| Draft::once("ssh_reload", StepKind::Reload(kind), true))
 }

@@ -2,20 +2,25 @@
 
 use muster_doc::Tree;
 
-use crate::draft::Draft;
+use crate::draft::{Draft, Drafts};
 use crate::fields::Fields;
 use crate::kinds::{Position, StepKind};
 use crate::{Attributes, DownloadForm, Folder};
 
 /// `place` is the entry of `draft`, which is among `all`.
-pub(super) fn check(fields: &mut Fields, place: &Tree, draft: &Draft, all: &[&Draft]) {
+pub(super) fn check(fields: &mut Fields, place: &Tree, draft: &Draft, all: &Drafts<'_>) {
     if let Position::After(id) = draft.kind.position()
-        && all.iter().all(|other| other.name != id)
+        && !all.by_name.contains_key(id.as_str())
     {
         let message = format!("{} comes after {id}, which the group does not have", draft.name);
         fields.unsuitable(place, message, "add the unit to `units`, which starts it");
     }
-    if let Some(other) = all.iter().find(|other| other.name != draft.name && excludes(&draft.kind, &other.kind)) {
+    let others = match &draft.kind {
+        StepKind::AbsentPackage(_) => all.all.as_slice(),
+        StepKind::Attributes(attributes) => all.at(&attributes.path),
+        kind => kind.place().map(|place| all.at(place)).unwrap_or_default(),
+    };
+    if let Some(other) = others.iter().find(|other| other.name != draft.name && excludes(&draft.kind, &other.kind)) {
         let message = format!("{} and {} would undo each other", draft.name, other.name);
         fields.unsuitable(place, message, "remove one of the two; a recipe of the group may have the other");
     }
@@ -24,6 +29,7 @@ pub(super) fn check(fields: &mut Fields, place: &Tree, draft: &Draft, all: &[&Dr
 fn excludes(step: &StepKind, other: &StepKind) -> bool {
     let is_whole_file = match other {
         StepKind::File(file) => !file.append,
+        StepKind::Copy(copy) => !copy.is_tree(),
         StepKind::Download(download) => matches!(download.form, DownloadForm::File { .. }),
         other => matches!(other, StepKind::Absent(_)),
     };
@@ -35,6 +41,7 @@ fn excludes(step: &StepKind, other: &StepKind) -> bool {
         }
         StepKind::Folder(Folder(Attributes { path, .. })) => (is_whole_file || other.file().is_some()) && fills(path),
         StepKind::Link(_) | StepKind::Download(_) | StepKind::Checkout(_) => step.filled_path().is_some_and(fills),
+        StepKind::Copy(_) => matches!(other, StepKind::File(_) | StepKind::Absent(_)) && step.file().is_some_and(fills),
         StepKind::AbsentPackage(absent) => {
             let installed = match other {
                 StepKind::Packages(list) => list.packages.clone(),

@@ -28,14 +28,7 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
             followed: Followed::No,
         };
         drafts.push(Draft::converge(format!("{module}[settings]"), StepKind::File(file)));
-        let run = Reload {
-            installed: Vec::new(),
-            files: vec![path],
-            text: command(module),
-            timeout: None,
-            watched: Vec::new(),
-            runs_on_removal: false,
-        };
+        let run = Reload::of_files(vec![path], command(module));
         drafts.push(Draft::once(module, StepKind::Reload(run), true));
     }
     drafts

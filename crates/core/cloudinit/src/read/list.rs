@@ -1,6 +1,6 @@
 //! Reads `muster.reload`, and `muster.steps`: the versioned list of the steps that cloud-config lacks. Unknown keys are errors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_doc::{Tree, suggest};
@@ -10,10 +10,10 @@ use super::plain_path;
 use super::script_keys::{timeout, undo};
 use crate::StepKind;
 use crate::access::lists_rights;
-use crate::draft::Draft;
+use crate::draft::{Draft, Drafts};
 use crate::fields::{Fields, present};
 use crate::kinds::Listed;
-use crate::kinds::file::Owner;
+use crate::kinds::owner::Owner;
 
 /// The value of `muster.version`, which a document has together with the list `muster.steps`.
 pub const STEPS_VERSION: u32 = 2;
@@ -25,6 +25,14 @@ pub(crate) struct ListEntry<'a> {
     /// Sorted and without duplicates, so that neither changes the step's hash.
     pub(crate) files: Vec<String>,
     pub(crate) timeout: Option<Duration>,
+}
+
+/// The steps of the list, in which the entries with the same name have become one.
+#[derive(Default)]
+struct Joined {
+    /// `None` where a step has moved to the end.
+    drafts: Vec<Option<Draft>>,
+    positions: BTreeMap<String, usize>,
 }
 
 impl ListEntry<'_> {
@@ -94,7 +102,7 @@ pub(super) fn read(
     fields: &mut Fields,
     tree: &Tree,
     before: &[Draft],
-    check: impl Fn(&mut Fields, &Tree, &Draft, &[&Draft]),
+    check: impl Fn(&mut Fields, &Tree, &Draft, &Drafts<'_>),
 ) -> Vec<Draft> {
     let Some(block) = present(tree, "muster") else { return Vec::new() };
     let Some(entries) = fields.mapping(block, "`muster`") else { return Vec::new() };
@@ -109,7 +117,7 @@ pub(super) fn read(
     }
     fields.closed_keys(entries, "`muster`", &keys);
 
-    let mut drafts = Vec::new();
+    let mut joined = Joined::default();
     let mut places = Vec::new();
     for key in ["steps", "reload"] {
         let items = present(block, key).and_then(|list| fields.list(list, &format!("`{key}`"))).unwrap_or_default();
@@ -117,15 +125,16 @@ pub(super) fn read(
             let draft = entry(fields, item);
             places.push((draft.as_ref().map(|draft| draft.name.clone()), item));
             if let Some(draft) = draft {
-                add(&mut drafts, draft, fields, present(item, "name").unwrap_or(item));
+                joined.add(draft, fields, present(item, "name").unwrap_or(item));
             }
         }
     }
 
-    let all: Vec<&Draft> = before.iter().chain(&drafts).collect();
+    let drafts = joined.finish();
+    let all = Drafts::new(before.iter().chain(&drafts).collect());
     for (name, item) in places {
         check_files(fields, item, &all);
-        if let Some(draft) = drafts.iter().find(|draft| Some(&draft.name) == name.as_ref()) {
+        if let Some(draft) = name.and_then(|name| all.by_name.get(name.as_str()).copied()) {
             check(fields, item, draft, &all);
         }
     }
@@ -166,41 +175,64 @@ pub(crate) fn read_entry<K: Listed>(
         kind: variant(K::read(fields, entry)?),
         class: K::CLASS,
         undo: undo(fields, tree),
-        is_deferred: None,
+        is_deferred: present(tree, "defer").map(|_| fields.flag(tree, "defer", false)),
     })
 }
 
-/// Several recipes may name the same unit. It keeps its first position, unless it has to wait for more software.
-fn add(drafts: &mut Vec<Draft>, draft: Draft, fields: &mut Fields, name: &Tree) {
-    let Some(at) = drafts.iter().position(|known| known.name == draft.name) else { return drafts.push(draft) };
-    if let (StepKind::Lines(lines), StepKind::Lines(more)) = (&mut drafts[at].kind, &draft.kind) {
-        return lines.join(more.clone());
+impl Joined {
+    fn push(&mut self, draft: Draft) {
+        self.positions.insert(draft.name.clone(), self.drafts.len());
+        self.drafts.push(Some(draft));
     }
-    let shown = name.as_str().unwrap_or_default();
-    let (StepKind::Unit(unit), StepKind::Unit(other)) = (&mut drafts[at].kind, draft.kind) else {
-        let message = format!("the reload step `{shown}` is defined twice");
-        return fields.unsuitable(name, message, "merge them, or rename one of them");
-    };
-    if unit.state != other.state {
-        let message = format!("`{shown}` has another `state` in an earlier entry of `units`");
-        return fields.unsuitable(name, message, "give it the same state in all recipes of the group");
+
+    /// Several recipes may name the same unit. It keeps its first position, unless it has to wait for more software.
+    fn add(&mut self, draft: Draft, fields: &mut Fields, name: &Tree) {
+        let Some(&at) = self.positions.get(&draft.name) else { return self.push(draft) };
+        let shown = name.as_str().unwrap_or_default();
+        match (self.drafts[at].as_mut().map(|known| &mut known.kind), draft.kind) {
+            (Some(StepKind::Lines(lines)), StepKind::Lines(more)) => lines.join(more),
+            (Some(StepKind::Unit(unit)), StepKind::Unit(other)) if unit.state == other.state => {
+                let waits = other.software.iter().any(|id| !unit.software.contains(id));
+                unit.join(other);
+                if let Some(moved) = self.drafts[at].take_if(|_| waits) {
+                    self.push(moved);
+                }
+            }
+            (_, StepKind::Unit(_)) => {
+                let message = format!("`{shown}` has another `state` in an earlier entry of `units`");
+                fields.unsuitable(name, message, "give it the same state in all recipes of the group");
+            }
+            (_, StepKind::Copy(_)) => {
+                let hint = "remove one of the two; a recipe of the group may have the other";
+                fields.unsuitable(name, format!("`{shown}` is copied twice"), hint);
+            }
+            _ => {
+                let message = format!("the reload step `{shown}` is defined twice");
+                fields.unsuitable(name, message, "merge them, or rename one of them");
+            }
+        }
     }
-    let waits = other.software.iter().any(|id| !unit.software.contains(id));
-    unit.join(other);
-    if waits {
-        drafts[at..].rotate_left(1);
+
+    fn finish(self) -> Vec<Draft> {
+        let mut drafts: Vec<Draft> = self.drafts.into_iter().flatten().collect();
+        for draft in &mut drafts {
+            if let StepKind::Lines(lines) = &mut draft.kind {
+                lines.drop_replaced_rules();
+            }
+        }
+        drafts
     }
 }
 
-fn check_files(fields: &mut Fields, entry: &Tree, all: &[&Draft]) {
+fn check_files(fields: &mut Fields, entry: &Tree, all: &Drafts<'_>) {
     let items = present(entry, "files").and_then(|list| fields.list(list, "`files`")).unwrap_or_default();
     for item in items.iter().filter(|item| !item.is_null()) {
         let Some(text) = fields.text(item, "an item of `files`") else { continue };
         let path = plain_path(&text);
-        if !text.starts_with('/') || !all.iter().any(|draft| draft.kind.is_named_by(&path)) {
+        if !text.starts_with('/') || !all.has_named(&path) {
             let message = format!("no item of `write_files` writes `{text}`, so changes to it are not detected");
             let written: Vec<&str> =
-                all.iter().filter_map(|draft| draft.kind.filled_path()).map(String::as_str).collect();
+                all.all.iter().filter_map(|draft| draft.kind.filled_path()).map(String::as_str).collect();
             fields.unsuitable(item, message, &suggest::hint(&text, &written, "file"));
         }
     }

@@ -1,7 +1,8 @@
 //! Puts the steps of a document into their order. It is fixed; a step moves only if another one would hide or spoil its result.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::draft::Draft;
 use crate::kinds::file::FileStep;
@@ -65,10 +66,11 @@ enum Rank {
 struct Layout<'a> {
     sections: &'a Sections,
     drafts: &'a [Draft],
-    /// With whether their accounts are deferred.
-    homes: Vec<(String, &'a User, bool)>,
+    /// The accounts of each home, with whether they are deferred.
+    homes: BTreeMap<PathBuf, Vec<(&'a User, bool)>>,
     mounts: Vec<(&'a Mount, Rank)>,
-    folders_and_links: Vec<&'a String>,
+    folders_and_links: BTreeSet<&'a Path>,
+    whole_files: BTreeSet<&'a String>,
     installs_packages: bool,
 }
 
@@ -76,7 +78,8 @@ pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, mut list: Vec
     note_holds(&mut drafts, &list);
     arrange_list(&mut list);
     let layout = Layout::new(&drafts, sections, &list);
-    let ranks: Vec<Rank> = (0..drafts.len()).map(|at| layout.rank(at)).chain(list.iter().map(rank_of_listed)).collect();
+    let listed = list.iter().map(|draft| layout.rank_of_copy(draft).unwrap_or_else(|| rank_of_listed(draft)));
+    let ranks: Vec<Rank> = (0..drafts.len()).map(|at| layout.rank(at)).chain(listed).collect();
 
     let mut ranked: Vec<(Rank, Draft)> = ranks.into_iter().zip(drafts.into_iter().chain(list)).collect();
     ranked.sort_by_key(|(rank, draft)| {
@@ -91,6 +94,7 @@ pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, mut list: Vec
 
 fn rank_of_listed(draft: &Draft) -> Rank {
     match draft.kind.position() {
+        Position::WithFiles => Rank::DeferredFiles,
         Position::BeforePackages => Rank::Repositories,
         Position::AfterPackages => Rank::SinglePackages,
         Position::BeforeFiles => Rank::FoldersAndLinks,
@@ -119,38 +123,61 @@ fn note_holds(drafts: &mut [Draft], list: &[Draft]) {
 
 /// Puts what a unit or reload watches before it, and the steps that wait for it directly after it.
 fn arrange_list(list: &mut Vec<Draft>) {
-    let mut waiting: Vec<Draft> =
-        list.extract_if(.., |draft| matches!(draft.kind.position(), Position::After(_))).collect();
-    let mut rest = std::mem::take(list);
-    while !rest.is_empty() {
-        let draft = rest.remove(0);
-        if let Some(watcher) = draft.kind.watcher() {
-            let last = rest.iter().rposition(|later| watcher.files.iter().any(|path| later.kind.is_named_by(path)));
-            // A watched step may need those before it, as a virtual environment needs its checkout.
-            list.extend(rest.extract_if(..last.map_or(0, |last| last + 1), |later| later.kind.filled_path().is_some()));
+    let mut waiting: BTreeMap<String, Vec<Draft>> = BTreeMap::new();
+    let mut rest: BTreeMap<usize, Draft> = BTreeMap::new();
+    for (at, draft) in std::mem::take(list).into_iter().enumerate() {
+        match draft.kind.position() {
+            Position::WithFiles => list.push(draft),
+            Position::After(id) => waiting.entry(id).or_default().push(draft),
+            _ => rest.extend([(at, draft)]),
         }
-        let position = Position::After(draft.name.clone());
+    }
+    let filled: BTreeMap<usize, String> =
+        rest.iter().filter_map(|(at, draft)| Some((*at, draft.kind.filled_path()?.clone()))).collect();
+    // The last step that fills something at or below each path.
+    let mut last_steps: BTreeMap<&Path, usize> = BTreeMap::new();
+    for (at, path) in &filled {
+        last_steps.extend(Path::new(path).ancestors().map(|above| (above, *at)));
+    }
+
+    let mut filling = filled.keys().copied().peekable();
+    while let Some((_, draft)) = rest.pop_first() {
+        let watched = draft.kind.watcher().map(|watcher| watcher.files).unwrap_or_default();
+        let last = watched.iter().filter_map(|path| last_steps.get(Path::new(path))).copied().max();
+        // A watched step may need those before it, as a virtual environment needs its checkout.
+        while let Some(at) = filling.next_if(|at| Some(*at) <= last) {
+            list.extend(rest.remove(&at));
+        }
+        let following = waiting.remove(&draft.name).unwrap_or_default();
         list.push(draft);
-        list.extend(waiting.extract_if(.., |later| later.kind.position() == position));
+        list.extend(following);
     }
 }
 
 impl<'a> Layout<'a> {
     fn new(drafts: &'a [Draft], sections: &'a Sections, list: &'a [Draft]) -> Self {
-        let homes = drafts.iter().filter_map(|draft| {
-            let StepKind::User(user) = &draft.kind else { return None };
-            let home = user.home.clone().unwrap_or_else(|| format!("/home/{}", user.name));
-            user.create_home.then_some((home, user, draft.is_deferred == Some(true)))
-        });
+        let mut homes: BTreeMap<PathBuf, Vec<(&User, bool)>> = BTreeMap::new();
+        let mut whole_files = BTreeSet::new();
+        for draft in drafts {
+            match &draft.kind {
+                StepKind::User(user) if user.create_home => {
+                    let home = user.home.clone().unwrap_or_else(|| format!("/home/{}", user.name));
+                    homes.entry(home.into()).or_default().push((user, draft.is_deferred == Some(true)));
+                }
+                StepKind::File(file) if !file.append => whole_files.extend([&file.path]),
+                _ => {}
+            }
+        }
         let installs = |draft: &Draft| {
             matches!(draft.kind, StepKind::Packages(_)) || rank_of_listed(draft) <= Rank::SinglePackages
         };
         let mut layout = Self {
             sections,
             drafts,
-            homes: homes.collect(),
+            homes,
+            whole_files,
             mounts: Vec::new(),
-            folders_and_links: list.iter().filter_map(|draft| folder_or_link(&draft.kind)).collect(),
+            folders_and_links: list.iter().filter_map(|draft| folder_or_link(&draft.kind)).map(Path::new).collect(),
             installs_packages: drafts.iter().chain(list).any(installs),
         };
         for (at, draft) in drafts.iter().enumerate() {
@@ -169,7 +196,9 @@ impl<'a> Layout<'a> {
             _ if at >= packages.end => Rank::Commands,
             _ if at >= packages.start => Rank::Packages,
             (StepKind::File(_), Some(true)) => Rank::DeferredFiles,
-            (StepKind::File(file), is_deferred) if at < files.end => self.rank_of_file(file, is_deferred.is_none()),
+            (StepKind::File(file), is_deferred) if at < files.end => {
+                self.rank_of_file(&file.path, is_deferred.is_none(), self.may_extend_package(file))
+            }
             (StepKind::Mount(mount), Some(true)) => self.rank_of_file_system(mount),
             (StepKind::Mount(_), _) => Rank::Mounts,
             (_, Some(true)) => Rank::DeferredAccounts,
@@ -179,9 +208,10 @@ impl<'a> Layout<'a> {
 
     /// A file system must not hide a new home, or the data that a package has just created.
     fn rank_of_file_system(&self, mount: &Mount) -> Rank {
-        let mut homes = self.homes.iter().filter(|(home, ..)| Path::new(home).starts_with(&mount.point));
+        let mut homes =
+            self.homes.iter().filter(|(home, _)| home.starts_with(&mount.point)).flat_map(|(_, users)| users);
         let is_needed_early =
-            Path::new(&mount.point).starts_with("/var") || homes.clone().any(|(_, _, is_deferred)| !is_deferred);
+            Path::new(&mount.point).starts_with("/var") || homes.clone().any(|(_, is_deferred)| !is_deferred);
         // What it mounts may be on another file system.
         let is_bound =
             mount.device.starts_with('/') && !mount.device.starts_with("/dev/") && !mount.device.starts_with("//");
@@ -195,24 +225,40 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn rank_of_file(&self, file: &FileStep, may_wait: bool) -> Rank {
-        if self.mounts.iter().any(|(mount, _)| mount.device == file.path || mount.options.contains(&file.path)) {
+    /// A tree also waits for the mounts and homes in it. `None` for other steps, and for a deferred copy.
+    fn rank_of_copy(&self, draft: &Draft) -> Option<Rank> {
+        let StepKind::Copy(copy) = &draft.kind else { return None };
+        let may_wait = match draft.is_deferred {
+            Some(true) => return None,
+            is_deferred => is_deferred.is_none(),
+        };
+        if !copy.is_tree() {
+            return Some(self.rank_of_file(&copy.path, may_wait, false));
+        }
+        let mounts = self.mounts.iter().map(|(mount, _)| Path::new(&mount.point));
+        let places = mounts.chain(self.homes.keys().map(PathBuf::as_path)).chain([Path::new(&copy.path)]);
+        let inside = places.filter(|place| place.starts_with(&copy.path));
+        inside.map(|folder| self.rank_of_file(&folder.join("file").to_string_lossy(), may_wait, false)).max()
+    }
+
+    fn rank_of_file(&self, path: &str, may_wait: bool, may_extend_package: bool) -> Rank {
+        if self.mounts.iter().any(|(mount, _)| mount.device == path || mount.options.contains(path)) {
             return Rank::Files;
         }
-        let folder = Path::new(&file.path).parent().unwrap_or(Path::new("/"));
+        let folder = Path::new(path).parent().unwrap_or(Path::new("/"));
         let mounts = self.mounts.iter().filter(|(mount, _)| mount.point != "/" && folder.starts_with(&mount.point));
         let mut ranks: Vec<Rank> = mounts
             .map(|(_, rank)| if *rank == Rank::Mounts { Rank::FilesOnMounts } else { Rank::DependentFiles })
             .collect();
 
-        if may_wait && !READ_EARLY.iter().any(|start| file.path.starts_with(start)) {
-            for (_, user, is_deferred) in self.homes.iter().filter(|(home, ..)| folder.starts_with(home)) {
+        if may_wait && !READ_EARLY.iter().any(|start| path.starts_with(start)) {
+            for (user, is_deferred) in folder.ancestors().filter_map(|above| self.homes.get(above)).flatten() {
                 // The account's own keys are added to such a file.
-                if user.ssh_authorized_keys.is_empty() || !file.path.ends_with("/authorized_keys") {
+                if user.ssh_authorized_keys.is_empty() || !path.ends_with("/authorized_keys") {
                     ranks.push(if *is_deferred { Rank::DependentFiles } else { Rank::FilesInHomes });
                 }
             }
-            if self.folders_and_links.iter().any(|path| folder.starts_with(path)) || self.may_extend_package(file) {
+            if may_extend_package || folder.ancestors().any(|above| self.folders_and_links.contains(above)) {
                 ranks.push(Rank::DependentFiles);
             }
         }
@@ -221,8 +267,9 @@ impl<'a> Layout<'a> {
 
     /// A package does not install its settings if a file is in their place.
     fn may_extend_package(&self, file: &FileStep) -> bool {
-        let replaces =
-            |draft: &Draft| matches!(&draft.kind, StepKind::File(other) if other.path == file.path && !other.append);
-        file.append && self.installs_packages && file.path.starts_with("/etc/") && !self.drafts.iter().any(replaces)
+        file.append
+            && self.installs_packages
+            && file.path.starts_with("/etc/")
+            && !self.whole_files.contains(&file.path)
     }
 }

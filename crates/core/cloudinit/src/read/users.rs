@@ -1,5 +1,7 @@
 //! Reads `user` and `users`.
 
+use std::collections::BTreeMap;
+
 use muster_doc::{Key, Node, Span, Tree, codes};
 use muster_types::Redacted;
 
@@ -90,23 +92,26 @@ impl Described {
 }
 
 /// Collects the users of a document.
+#[derive(Default)]
 struct Listed {
     /// The user that `default` refers to.
     default: Option<String>,
     users: Vec<Described>,
+    /// In `users`, by their names.
+    positions: BTreeMap<String, usize>,
 }
 
 /// `user` describes the default user; `users` lists users by name or by mapping. Several entries for one user are merged;
 /// `user` applies where the list sets nothing.
 pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<UserDraft> {
-    let mut default = Listed { default: None, users: Vec::new() };
+    let mut default = Listed::default();
     match present(tree, "user") {
         Some(place) if place.as_str().is_some() => default.add_names(fields, place),
         Some(place) => default.add_mapping(fields, place, None),
         None => {}
     }
     let default = default.users.into_iter().next();
-    let mut listed = Listed { default: default.as_ref().map(|user| user.name.clone()), users: Vec::new() };
+    let mut listed = Listed { default: default.as_ref().map(|user| user.name.clone()), ..Listed::default() };
     if let Some(place) = present(tree, "users") {
         listed.read(fields, place);
     }
@@ -185,9 +190,9 @@ impl Listed {
             return fields.unsuitable(place, message, hint);
         }
         // The first entry decides when the user is created.
-        let is_known = self.users.iter().any(|user| user.name == name);
+        let is_known = self.positions.contains_key(&name);
         let entries: Vec<_> = entries.iter().filter(|(key, _)| !is_known || key.text != "defer").cloned().collect();
-        let at = self.users.iter().position(|user| user.name == name).unwrap_or_else(|| {
+        let at = *self.positions.entry(name.clone()).or_insert_with(|| {
             self.users.push(Described { name, span: place.span, entries: Vec::new() });
             self.users.len() - 1
         });

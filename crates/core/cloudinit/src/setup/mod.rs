@@ -36,7 +36,7 @@ impl Setup {
         let (name, commands) = if let StepKind::Archive(it) = &step.kind {
             listing = " --verbose --show-transformed-names --quoting-style=literal > $record.files";
             (
-                format!("archives-{}", slug(&it.folder)),
+                format!("archives-{}", slug(&it.folder).replace('\\', "_5c")),
                 texts::archive(&it.folder, it.url.expose(), &it.sha256, it.strip),
             )
         } else if let StepKind::Pip(it) = &step.kind {

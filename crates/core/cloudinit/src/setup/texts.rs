@@ -1,5 +1,7 @@
 //! Writes the text of each script. No byte may change: images would be rebuilt, and the scripts of `disks` would run again.
 
+use muster_types::shell::quote;
+
 use crate::SigningKey;
 
 /// `/opt/app` becomes `opt-app`.
@@ -38,6 +40,12 @@ printf '%s\n' "$requirements" > {folder}/requirements.txt
 
 pub(super) fn archive(folder: &str, url: &str, sha256: &str, strip: u16) -> String {
     let (url, sha256) = (assign("url", url), assign("wanted", sha256));
+    // The shell and the option `--directory` would both take a backslash for the start of an escape sequence.
+    let (folder, entering, option) = if folder.contains('\\') {
+        ("its folder", format!("mkdir -p {0}\ncd {0}", quote(folder)), String::new())
+    } else {
+        (folder, format!("mkdir -p {folder}"), format!(" --directory={folder}"))
+    };
     format!(
         r#"{url}
 {sha256}
@@ -49,8 +57,8 @@ if [ "$found" != "$(echo "$wanted" | tr A-F a-f)" ]; then
   echo "the archive for {folder} has the SHA-256 $found, not $wanted" >&2
   exit 1
 fi
-mkdir -p {folder}
-tar --extract --no-same-owner --strip-components={strip} --directory={folder} --file="$file""#
+{entering}
+tar --extract --no-same-owner --strip-components={strip}{option} --file="$file""#
     )
 }
 

@@ -26,7 +26,8 @@ pub struct Withheld {
 impl Withheld {
     /// The access that the `old` steps give, and the `new` ones end. `prunes` is that of the new document.
     pub fn between(old: &[Step], new: &[Step], prunes: bool) -> Self {
-        let is_managed = |path: &str| new.iter().filter_map(Step::file).any(|other| other == path);
+        let files: BTreeSet<&str> = new.iter().filter_map(Step::file).map(String::as_str).collect();
+        let is_managed = |path: &str| files.contains(path);
         let old_rights = rights(old);
         let new_rights = rights(new);
         let mut ended = &old_rights - &new_rights;
@@ -45,10 +46,11 @@ impl Withheld {
         let mut users = ended_passwords(old, new, prunes);
         let passwords = revoked(old, new).into_iter().filter(|grant| grant.kind == GrantKind::Password);
         users.extend(passwords.map(|grant| grant.user));
+        let hashes: BTreeSet<_> = new.iter().map(|step| &step.hash).collect();
         for step in old {
             if let StepKind::Password(password) = &step.kind
                 && users.contains(&password.user)
-                && new.iter().all(|other| other.hash != step.hash)
+                && !hashes.contains(&step.hash)
             {
                 ended.insert(Entry::of(&password.user, Access::Password(step.hash.to_string())));
             }
@@ -138,7 +140,7 @@ impl Withheld {
     }
 
     fn restrict_file(&self, file: &mut FileStep) -> bool {
-        for entry in &self.ended {
+        for entry in self.ended.iter().take_while(|entry| entry.user.is_none()) {
             if let Access::RevokedKey { path, line } = &entry.access
                 && *path == file.path
             {
@@ -181,7 +183,7 @@ impl Withheld {
             _ => user.sudo.retain(|rule| !is_ended(rule)),
         }
 
-        for entry in self.ended.iter().filter(|entry| entry.user.as_ref() == Some(&user.name)) {
+        for entry in of_user(&self.ended, Some(user.name.clone())) {
             match &entry.access {
                 Access::Membership(ended) => user.groups.retain(|group| group != ended),
                 Access::PrimaryGroup(ended) => drop(user.primary_group.take_if(|group| group == ended)),
@@ -196,6 +198,12 @@ impl Withheld {
     fn has(&self, user: &str, access: Access) -> bool {
         self.ended.contains(&Entry::of(user, access))
     }
+}
+
+/// Entries are sorted by their users.
+fn of_user(entries: &BTreeSet<Entry>, user: Option<String>) -> impl Iterator<Item = &Entry> {
+    let first = Entry { user: user.clone(), access: Access::Key(String::new()) };
+    entries.range(first..).take_while(move |entry| entry.user == user)
 }
 
 /// What the steps allow, apart from passwords and whole accounts.

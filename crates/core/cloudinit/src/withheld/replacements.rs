@@ -7,7 +7,7 @@ use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Entry, Withheld, rights};
+use super::{Access, Entry, Withheld, of_user, rights};
 use crate::{Lock, Password, Secret, Step, StepKind};
 
 const SUDO_GROUPS: [&str; 3] = ["admin", "sudo", "wheel"];
@@ -24,7 +24,7 @@ pub(super) struct Replacements {
 impl Replacements {
     /// What these steps give to those who have lost access of the same kind.
     pub(super) fn find(ended: &BTreeSet<Entry>, steps: &[Step]) -> Self {
-        let has_lost = |entry: &Entry| ended.iter().any(|old| is_same_kind(old, entry));
+        let has_lost = |entry: &Entry| of_user(ended, entry.user.clone()).any(|old| is_same_kind(old, entry));
         let mut found = Self { lines: rights(steps), ..Self::default() };
         found.lines.retain(|entry| credential(entry).is_some() && has_lost(entry));
 
@@ -52,7 +52,7 @@ impl Replacements {
 
     /// The keys or logins that replace this one.
     pub(super) fn of<'a>(&'a self, ended: &'a Entry) -> impl Iterator<Item = &'a String> {
-        self.lines.iter().filter(move |entry| is_same_kind(ended, entry)).filter_map(credential)
+        of_user(&self.lines, ended.user.clone()).filter(move |entry| is_same_kind(ended, entry)).filter_map(credential)
     }
 }
 
@@ -66,7 +66,7 @@ impl Withheld {
         };
         let gained = &rights(new) - &rights(old);
         let ended = self.ended.iter().filter(is_sudo);
-        let replaced = ended.filter(|old| gained.iter().filter(is_sudo).any(|new| new.user == old.user));
+        let replaced = ended.filter(|old| of_user(&gained, old.user.clone()).any(|new| is_sudo(&new)));
         let names = replaced.filter_map(|entry| entry.user.as_deref().or(entry.path()));
         names.filter(|name| !self.replacements.sudo.contains_key(*name)).map(str::to_owned).collect()
     }

@@ -27,6 +27,9 @@ pub struct PreviewRequest {
     pub document: Redacted<String>,
     #[serde(default)]
     pub origins: Origins,
+    /// The manifests of the document's trees that the node may lack, in base64, by their hashes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub manifests: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,9 @@ pub struct Preview {
 /// Why the node would certainly fail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRefusal {
+    /// The id of the step.
+    #[serde(default)]
+    pub step: String,
     pub message: String,
     pub hint: String,
     /// The step would displace a mount of somebody else.
@@ -83,6 +89,9 @@ pub struct ObserveRequest {
     pub document: Option<Redacted<String>>,
     /// The node reads these files.
     pub paths: Vec<String>,
+    /// As in [`PreviewRequest`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub manifests: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,11 +111,18 @@ pub struct Difference {
     pub path: String,
     /// For people: `new user anna`.
     pub text: String,
+    /// The name of the item, if the difference is that the node lacks this package, user, group, folder or file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<String>,
 }
 
 impl Difference {
     pub fn new(path: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { path: path.into(), text: text.into() }
+        Self { path: path.into(), text: text.into(), lacks: None }
+    }
+
+    pub fn lacking(self, item: &impl ToString) -> Self {
+        Self { lacks: Some(item.to_string()), ..self }
     }
 }
 

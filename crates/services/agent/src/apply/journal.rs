@@ -295,6 +295,18 @@ impl Journal {
         Ok((journal, document))
     }
 
+    /// The same without any change, for a process that is not the agent. Each write to this journal fails.
+    pub(super) fn read(folder: &Path) -> io::Result<(Self, Option<String>)> {
+        let path = folder.join(FILE);
+        let (mut facts, mut document) = (Facts::default(), None);
+        let length = match fs_err::File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            file => replay(file?, &mut facts, &mut document)?,
+        };
+        facts.has_lost_records = folder.join(LOST_FILE).try_exists()?;
+        Ok((Self { path, file: fs_err::File::open("/dev/null")?, length, begun: length, facts }, document))
+    }
+
     pub(super) fn facts(&self) -> &Facts {
         &self.facts
     }

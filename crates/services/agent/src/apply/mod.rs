@@ -13,6 +13,7 @@
 
 mod commands;
 mod error;
+mod host_preview;
 mod journal;
 mod leftovers;
 mod limit;
@@ -48,6 +49,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 pub use error::{ApplyError, ApplyRefusal};
+pub use host_preview::preview_host;
 pub(crate) use removal::Generated;
 pub use restore::restore_host;
 pub use steps::undo::{Restored, SharedFiles};
@@ -70,6 +72,8 @@ use crate::resources::memory_kills::MemoryKills;
 
 /// Maximum number of steps that are reported as drifted.
 const DRIFTED_MAX: usize = 256;
+/// The name of `Shared::scratch`.
+const SCRATCH: &str = "shell";
 
 /// The folders of the applier, and facts about the machine.
 #[derive(Debug, Clone)]
@@ -136,6 +140,37 @@ struct State {
 }
 
 impl Shared {
+    /// Writes nothing.
+    fn new(config: ApplierConfig, supervisor: Supervisor, journal: Journal) -> Self {
+        let folder = config.state_dir.join("apply");
+        Self {
+            certificates: Arc::new(CertificateStore::new(&config.state_dir, &config.root)),
+            data: DataObserver::open(Machine::new(config.root.clone(), config.node.clone()), &folder),
+            machine: Machine::new(config.root, config.node).with_content_in(&folder),
+            logs: Logs::new(folder.join("logs")),
+            scratch: folder.join(SCRATCH),
+            state_dir: config.state_dir,
+            folder: folder.clone(),
+            power: folder.join("power.json"),
+            services: folder.join("services.json"),
+            grants: folder.join("grants"),
+            boot_id: config.boot_id,
+            memory_kills: config.memory_kills,
+            supervisor,
+            orders: tokio::sync::Mutex::new(()),
+            ending_access: tokio::sync::Mutex::new(()),
+            trial: TrialStore::open(&folder),
+            state: Mutex::new(State {
+                journal,
+                run: None,
+                busy: false,
+                kept: Vec::new(),
+                is_protected: None,
+                restricted: Vec::new(),
+            }),
+        }
+    }
+
     /// Code that holds the lock neither panics nor waits.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
@@ -161,6 +196,7 @@ impl Shared {
     /// `done_before`: its steps, if the node returns to it.
     fn compare(
         &self,
+        machine: &Machine,
         new: &CloudConfig,
         origins: &Origins,
         done_before: Option<&[Done]>,
@@ -177,8 +213,12 @@ impl Shared {
         if facts.has_lost_records && origins.recorded.is_some() {
             carried.extend(plan::possibly_run(new, run.as_ref().map(|run| run.steps()), &carried));
         }
-        let list =
-            list.after(&Transition { machine: &self.machine, old, facts: &facts, new, carried: &carried, origins });
+        plan::carry_watchers(old, &new.steps, &mut carried);
+        let list = list.after(&Transition { machine, old, facts: &facts, new, carried: &carried, origins });
+        // The run reports a handover that cannot be planned.
+        if let Ok(handover) = list.handover(machine, &new.steps) {
+            self.carry_copied_files(&handover, &mut carried);
+        }
         Ok((carried, list))
     }
 
@@ -200,37 +240,15 @@ impl Applier {
 
         let folder = config.state_dir.join("apply");
         let failed = |source: io::Error| ApplyError::Open { path: folder.clone(), source };
-        let scratch = folder.join("shell");
+        let scratch = folder.join(SCRATCH);
         create_private_dir(&scratch).map_err(failed)?;
         shell::write_programs(&scratch).map_err(failed)?;
         let (mut journal, text) = Journal::open(&folder).map_err(failed)?;
         settle_running(&mut journal, &config).map_err(failed)?;
-        let shared = Arc::new(Shared {
-            certificates: Arc::new(CertificateStore::new(&config.state_dir, &config.root)),
-            data: DataObserver::open(Machine::new(config.root.clone(), config.node.clone()), &folder),
-            machine: Machine::new(config.root, config.node),
-            logs: Logs::new(folder.join("logs")),
-            scratch,
-            state_dir: config.state_dir,
-            folder: folder.clone(),
-            power: folder.join("power.json"),
-            services: folder.join("services.json"),
-            grants: folder.join("grants"),
-            boot_id: config.boot_id,
-            memory_kills: config.memory_kills,
-            supervisor,
-            orders: tokio::sync::Mutex::new(()),
-            ending_access: tokio::sync::Mutex::new(()),
-            trial: TrialStore::open(&folder),
-            state: Mutex::new(State {
-                journal,
-                run: None,
-                busy: false,
-                kept: Vec::new(),
-                is_protected: None,
-                restricted: Vec::new(),
-            }),
-        });
+        let shared = Arc::new(Shared::new(config, supervisor, journal));
+        if let Err(error) = shared.machine.content.delete_partial_files() {
+            tracing::warn!(%error, "cannot delete partial content");
+        }
         shared.read_barred();
         steps::needrestart::exempt_agent(&shared.machine);
         if let Err(error) = removal::take_over(&shared.machine, &folder) {
@@ -395,6 +413,7 @@ impl Shared {
         let worker = Worker {
             shared: Arc::clone(self),
             run: Arc::clone(&run),
+            dependents: steps::Dependents::new(&document.steps),
             document,
             mode,
             commands_ran: false,

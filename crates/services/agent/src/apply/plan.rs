@@ -1,5 +1,7 @@
 //! Compares a new document with the steps that are already done on this node.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
@@ -51,6 +53,26 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
     Err(ApplyRefusal::Replace { steps, reason: reasons.join("; ") })
 }
 
+/// Gives a done unit or reload its new hash, if only the steps that write its files are others.
+pub(super) fn carry_watchers(old: &[Step], new: &[Step], carried: &mut [Done]) {
+    let hashes = renamed_watchers(old, new);
+    for done in carried {
+        if let Some((_, hash)) = hashes.get(done.id.as_str()).filter(|(former, _)| *former == done.hash) {
+            (*hash).clone_into(&mut done.hash);
+        }
+    }
+}
+
+/// The former and the new hash of each such step, by its id.
+fn renamed_watchers<'a>(old: &'a [Step], new: &'a [Step]) -> BTreeMap<&'a str, (&'a str, &'a str)> {
+    let old: BTreeMap<&str, &Step> = old.iter().map(|step| (step.id.as_str(), step)).collect();
+    let renamed = |step: &'a Step| {
+        let former = *old.get(step.id.as_str()).filter(|former| former.hash != step.hash && step.is_same_as(former))?;
+        Some((step.id.as_str(), (former.hash.as_str(), step.hash.as_str())))
+    };
+    new.iter().filter_map(renamed).collect()
+}
+
 /// The commands that must run only once, and whose records a damaged journal may have lost. `old`: its document, if that is known.
 pub(super) fn possibly_run(new: &CloudConfig, old: Option<&[Step]>, carried: &[Done]) -> Vec<Done> {
     let is_in_doubt = |step: &&Step| {
@@ -85,22 +107,28 @@ pub(super) fn carry_back(
     removed: &List,
 ) -> Result<Vec<Done>, ApplyRefusal> {
     let mut carried = carry(facts, &[], former, removed)?;
+    let left = removed.items();
+    // Of several with the same hash, the first one counts.
+    let done_now: BTreeMap<&str, &Done> = facts.done.values().rev().map(|done| (done.hash.as_str(), done)).collect();
+    let done_then: BTreeMap<&str, &Done> = done.iter().rev().map(|done| (done.hash.as_str(), done)).collect();
+    let mut returning = BTreeMap::new();
     for step in &former.steps {
         let has_lasted = match &step.kind {
             StepKind::File(file) if !file.append && !facts.done.contains_key(step.id.as_str()) => {
-                removed.has(&Item::File(file.path.clone()))
+                left.contains(&Item::File(file.path.clone()))
             }
-            StepKind::Command(_) if step.undo.is_some() => removed.has(&Item::Command(step.hash.to_string())),
+            StepKind::Command(_) if step.undo.is_some() => left.contains(&Item::Command(step.hash.to_string())),
             StepKind::Command(_) => step.class == Class::Once { rerun: false },
             StepKind::PowerState(_) | StepKind::Upgrade(_) | StepKind::UpdateIndex(_) => true,
             _ => continue,
         };
-        let mut known = facts.done.values().chain(done.iter().filter(|_| has_lasted));
-        if let Some(found) = known.find(|done| done.hash == step.hash.as_str()) {
-            carried.retain(|other| other.id != step.id.as_str());
-            carried.push(Done { id: step.id.to_string(), carried: true, ..found.clone() });
+        let hash = step.hash.as_str();
+        if let Some(&found) = done_now.get(hash).or(done_then.get(hash).filter(|_| has_lasted)) {
+            returning.insert(step.id.as_str(), Done { id: step.id.to_string(), carried: true, ..found.clone() });
         }
     }
+    carried.retain(|other| !returning.contains_key(other.id.as_str()));
+    carried.extend(returning.into_values());
     Ok(carried)
 }
 
@@ -168,9 +196,14 @@ pub(super) fn notes(facts: &Facts, new: &CloudConfig) -> Vec<Started> {
 
 /// Messages about steps that were done on the node but are no longer in the document.
 pub(super) fn left_over(facts: &Facts, old: &[Step], new: &CloudConfig) -> Vec<String> {
-    let gone = old.iter().filter(|step| step.class == Class::Converge && new.step(step.id.as_str()).is_none());
+    let ids: BTreeSet<&str> = new.steps.iter().map(|step| step.id.as_str()).collect();
+    let gone = old.iter().filter(|step| step.class == Class::Converge && !ids.contains(step.id.as_str()));
+    // The list of kept items says what is left of files that have passed between copies and `write_files`.
+    let copies: Vec<_> = new.copies().collect();
+    let is_copied = |path: &String| copies.iter().any(|copy| copy.covers(std::path::Path::new(path)));
+    let gone = gone.filter(|step| !new.prunes && step.copy().is_none() && !step.file().is_some_and(is_copied));
     gone.map(|step| step.id.as_str())
-        .filter(|id| facts.done.contains_key(*id) && !new.prunes)
+        .filter(|id| facts.done.contains_key(*id))
         .filter_map(|id| {
             let kept = match id.split_once('[').map_or(id, |(key, _)| key) {
                 "users" if id.ends_with(']') => "the account and its home are kept",

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use muster_api::{Difference, ObserveRequest, Observed, Origins, Preview, PreviewRequest, Removal, StepRefusal};
-use muster_cloudinit::{Absent, Class, Grant, Item, Section, Step, StepKind, keys_of, parse_document};
+use muster_cloudinit::content::{Content, Manifest};
+use muster_cloudinit::{Absent, Class, Grant, GrantKind, Item, Section, Step, StepKind, grants, parse_document};
 use muster_stdx::chain;
 use muster_types::Redacted;
 
@@ -13,6 +16,10 @@ use super::journal::Done;
 use super::removal::removal;
 use super::request::blocking;
 use super::step_runner::Mode;
+use super::steps::kinds::copy::handover::Handover;
+use super::steps::kinds::{Forecast, copy};
+use super::steps::undo::Undoer;
+use super::steps::{Dependents, Machine};
 use super::{Applier, ApplyRefusal, Shared, plan, steps};
 
 /// The most differences that are named for one step.
@@ -26,7 +33,7 @@ impl Applier {
 
     pub async fn preview(&self, request: PreviewRequest) -> Result<Preview, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
-        blocking(move || shared.preview(request.document.expose(), &request.origins)).await?
+        blocking(move || shared.preview(&request)).await?
     }
 }
 
@@ -36,13 +43,31 @@ impl Shared {
         !has_completed_document && steps::undo::Ledger::of(&self.machine).is_none()
     }
 
+    /// The machine with the manifests of a request.
+    fn machine_with(&self, manifests: &BTreeMap<String, String>) -> Result<Machine, ApplyRefusal> {
+        let mut sent = BTreeMap::new();
+        for (hash, text) in manifests {
+            let bytes = STANDARD.decode(text).map_err(|_| ApplyRefusal::HashMismatch)?;
+            let found = Content::of(&bytes).hash;
+            if found.to_string() != *hash {
+                return Err(ApplyRefusal::HashMismatch);
+            }
+            let manifest = Manifest::decode(&bytes)
+                .map_err(|error| ApplyRefusal::Invalid { findings: vec![error.to_string()] })?;
+            sent.insert(found, Arc::new(manifest));
+        }
+        let mut machine = self.machine.without_cache();
+        machine.sent_manifests = Arc::new(sent);
+        Ok(machine)
+    }
+
     fn observe(&self, request: &ObserveRequest) -> Result<Observed, ApplyRefusal> {
-        let machine = self.machine.without_cache();
+        let mut machine = self.machine_with(&request.manifests)?;
         let failed = |error: steps::StepError| ApplyRefusal::Journal(std::io::Error::other(error));
         let files = request.paths.iter().map(|path| steps::kinds::file::found::read(&machine, path));
         let mut observed = Observed { files: files.collect::<Result<_, _>>().map_err(failed)?, ..Observed::default() };
         let Some(text) = request.document.as_ref().map(Redacted::expose) else { return Ok(observed) };
-        let document = parse_document(text)
+        let mut document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
 
         let shown = |name: &str, observation: steps::kinds::Observation| {
@@ -54,7 +79,16 @@ impl Shared {
         };
         let ended_passwords = self.ended_password_steps(&document.steps);
         let done = self.facts(|facts| facts.done.clone());
-        let memos: BTreeMap<&str, _> = done.values().map(|done| (done.hash.as_str(), &done.memo)).collect();
+        // Otherwise the commands of a document that needs another machine would be refused.
+        document.edits_in_place = true;
+        let mut carried = Vec::new();
+        if self.lock().run.iter().flat_map(|run| run.steps()).chain(&document.steps).any(|step| step.copy().is_some()) {
+            let (done, removed) = self.compare(&machine, &document, &Origins::default(), None)?;
+            machine = removed.handover(&machine, &document.steps).and_then(Handover::into_machine).map_err(failed)?;
+            carried = done;
+        }
+        let memos: BTreeMap<&str, _> =
+            carried.iter().chain(done.values()).map(|done| (done.hash.as_str(), &done.memo)).collect();
         for step in &document.steps {
             let id = step.id.as_str();
             let memo = memos.get(step.hash.as_str()).copied().filter(|_| !ended_passwords.contains(&id));
@@ -66,30 +100,55 @@ impl Shared {
         Ok(observed)
     }
 
-    fn preview(&self, text: &str, origins: &Origins) -> Result<Preview, ApplyRefusal> {
+    fn preview(&self, request: &PreviewRequest) -> Result<Preview, ApplyRefusal> {
+        let (text, origins) = (request.document.expose(), &request.origins);
         let mut document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
         document.edits_in_place = origins.edits_in_place;
         let (facts, slots) = self.progress(origins);
-        let (carried, removed) = self.compare(&document, origins, None)?;
+        let machine = self.machine_with(&request.manifests)?;
+        let (carried, removed) = self.compare(&machine, &document, origins, None)?;
         let carried: BTreeMap<&str, &Done> = carried.iter().map(|done| (done.id.as_str(), done)).collect();
-        let machine = self.machine.without_cache();
+        let machine = removed.handover(&machine, &document.steps).and_then(Handover::into_machine);
+        let machine = machine.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
 
         let mut preview = Preview { abandoned: plan::abandoned(&facts, &slots, &document), ..Preview::default() };
-        (preview.removals, preview.kept) = removed.predict(&self.undoer(&document.steps));
+        (preview.removals, preview.kept) =
+            removed.predict(&Undoer { machine: &machine, ..self.undoer(&document.steps) });
         let ended_passwords = self.ended_password_steps(&document.steps);
         let mut running: Vec<&Step> = Vec::new();
-        for step in &document.steps {
+        let dependents = Dependents::new(&document.steps);
+        let mut due = BTreeSet::new();
+        let mut overwritten = BTreeSet::new();
+        for (at, step) in document.steps.iter().enumerate() {
             let earlier = carried.get(step.id.as_str());
             let done = earlier.filter(|done| done.hash == step.hash.as_str());
-            let runs = done.is_none_or(|done| self.has_to_be_done(step, done, Mode::Ask))
-                || ended_passwords.contains(&step.id.as_str())
-                || running.iter().any(|before| overwrites(before, step) || steps::makes_due(&machine, before, step));
-            if !runs {
-                continue;
-            }
-
-            let mut forecast = steps::kinds::of(&step.kind).forecast(&machine);
+            let mut forecast = if let Some(copied) = step.copy() {
+                match copy::survey(&machine, copied) {
+                    Ok(survey) if !survey.has_changes() => continue,
+                    Ok(survey) => {
+                        due.extend(dependents.of_changes(copied, &survey.changed_paths()));
+                        survey.into_forecast(copied)
+                    }
+                    // Without the manifest, any of its files may change.
+                    Err(_) => {
+                        due.extend(dependents.watchers(step));
+                        Forecast::default()
+                    }
+                }
+            } else {
+                let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
+                let runs = done.is_none_or(|done| self.has_to_be_done(step, done, Mode::Ask))
+                    || ended_passwords.contains(&step.id.as_str())
+                    || due.contains(&at)
+                    || file.is_some_and(|file| overwritten.contains(&file.path));
+                if !runs {
+                    continue;
+                }
+                due.extend(dependents.of_step(&machine, step));
+                overwritten.extend(file.filter(|file| !file.append).map(|file| file.path.clone()));
+                steps::kinds::of(&step.kind).forecast(&machine)
+            };
             if self.is_new_machine(origins.recorded.is_some()) {
                 forecast.obstacles.retain(|error| !matches!(error, steps::StepError::MountHides { .. }));
             }
@@ -101,7 +160,8 @@ impl Shared {
             {
                 let message = format!("{}: {}", step.id, chain(&error));
                 let is_mount_in_use = matches!(error, steps::StepError::MountInUse { .. });
-                preview.refusals.push(StepRefusal { message, hint: error.hint().to_owned(), is_mount_in_use });
+                let hint = error.hint().to_owned();
+                preview.refusals.push(StepRefusal { step: step.id.to_string(), message, hint, is_mount_in_use });
             }
             if let StepKind::File(file) = &step.kind
                 && file.append
@@ -127,7 +187,9 @@ impl Shared {
         preview.steps.extend(self.drifted_journal(&hash));
 
         let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
-        let without_keys = holders.into_iter().filter(|user| keys_of(&document.steps, user).next().is_none());
+        let given = grants(&document.steps);
+        let without_keys =
+            holders.into_iter().filter(|user| !given.contains(&Grant { user: user.clone(), kind: GrantKind::Keys }));
         preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(&machine, user)).collect();
         let ending = self.grants().ending(&document.steps).map_err(std::io::Error::other);
         preview.revoked = ending.map_err(ApplyRefusal::Journal)?.iter().map(Grant::line).collect();
@@ -148,16 +210,11 @@ fn may_make_room(removals: &[Removal], step: &Step) -> bool {
     let effects = step.effects();
     let places: BTreeSet<&str> = effects.iter().filter_map(|effect| effect.item.place()).collect();
     removals.iter().any(|removal| match (&step.kind, &removal.path) {
-        (StepKind::File(_) | StepKind::Mount(_), None) => removal.interrupts_work,
+        (StepKind::File(_) | StepKind::Copy(_) | StepKind::Mount(_), None) => removal.interrupts_work,
         (StepKind::Repository(_), Some(path)) => path.starts_with("/etc/apt/"),
         (_, Some(path)) => {
             places.iter().any(|own| Path::new(path).starts_with(own) || Path::new(own).starts_with(path))
         }
         (_, None) => places.iter().any(|own| removal.item.ends_with(own)),
     })
-}
-
-fn overwrites(before: &Step, step: &Step) -> bool {
-    matches!((&before.kind, &step.kind), (StepKind::File(first), StepKind::File(second))
-        if !first.append && first.path == second.path)
 }

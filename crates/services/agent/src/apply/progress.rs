@@ -1,5 +1,6 @@
 //! Tracks the progress of each step while a document is applied.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use muster_api::{ConfigPhase, ConfigState, LogLine, StepOutcome, StepState};
@@ -109,6 +110,7 @@ impl LogEnd {
 
 /// The progress of one run, shared by the worker that writes it and the followers of its stream.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the run")]
 pub(super) struct Run {
     hash: String,
     of_boot: bool,
@@ -116,7 +118,9 @@ pub(super) struct Run {
     /// Whether its document asks for removals.
     pub(super) prunes: bool,
     /// The completed steps that a revert does not repair.
-    pub(super) spared: Vec<StepId>,
+    pub(super) spared: BTreeSet<StepId>,
+    /// Whether the node returns to a document that it has completed before.
+    pub(super) is_return: bool,
     pub(super) offered_sources: Vec<String>,
     /// Whether its request says that the node has completed a document before.
     pub(super) follows_document: bool,
@@ -148,7 +152,8 @@ impl Run {
             of_boot: false,
             steps: document.steps.clone(),
             prunes: document.prunes,
-            spared: Vec::new(),
+            spared: BTreeSet::new(),
+            is_return: false,
             offered_sources: Vec::new(),
             follows_document: false,
             replaced: CancellationToken::new(),

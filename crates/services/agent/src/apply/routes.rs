@@ -13,6 +13,7 @@ use muster_api::access::{
     CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, KeySearch, LIST_KEYS,
     NodeEndings, NodeKeys, Session,
 };
+use muster_api::content::{BODY_BYTES_MAX, MISSING_CONTENT, Missing, MissingRequest, PUT_CONTENT, Piece};
 use muster_api::lineage::{BEGIN_RUN, BeginRun, LAST_RUN_PART, LastRun};
 use muster_api::{
     ACCEPT_CHANGES, ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, FAILING_TESTS, KEPT_PART, Kept, KeptRequest,
@@ -23,14 +24,17 @@ use muster_stdx::chain;
 use serde::Deserialize;
 
 use super::Shared;
+use super::steps::content::ContentError;
 use super::{Applier, ApplierConfig, ApplyError, ApplyRefusal};
 use crate::AgentError;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
-use crate::routes::reply::{Payload, Refusal, lines};
+use crate::routes::reply::{Payload, RawPayload, Refusal, lines};
 
 /// JSON escapes line breaks and quotes with two bytes each.
 const CONFIG_BYTES_MAX: usize = DOCUMENT_BYTES_MAX * 2;
+/// A preview also has manifests, in base64.
+const PREVIEW_BYTES_MAX: usize = CONFIG_BYTES_MAX + (128 << 20);
 const LOG_LINES_MAX: usize = 100_000;
 const LOG_LINES_DEFAULT: usize = 1000;
 
@@ -51,6 +55,8 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .routes(When::Enrolled, applier.clone())
         .post("/config", configure)
         .post(BEGIN_RUN.path, begin_run)
+        .post(MISSING_CONTENT.path, missing_content)
+        .post(PUT_CONTENT.path, put_content)
         .post(PREVIEW.path, preview)
         .get(FAILING_TESTS.path, failing_tests)
         .post(OBSERVE.path, observe)
@@ -131,6 +137,25 @@ async fn begin_run(
     }
 }
 
+async fn missing_content(
+    State(applier): State<Applier>,
+    Payload(request): Payload<MissingRequest, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<Missing>, Refusal> {
+    applier.missing_content(request).await.map(Json).map_err(|error| Refusal::from(&error))
+}
+
+async fn put_content(
+    State(applier): State<Applier>,
+    Extension(node): Extension<Arc<Node>>,
+    RawPayload(body): RawPayload<BODY_BYTES_MAX>,
+) -> Result<Json<()>, Refusal> {
+    let pieces = Piece::decode(&body)
+        .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, "bad_request", error.to_string()))?;
+    drop(body);
+    node.usage.touch();
+    applier.put_content(pieces).await.map(Json).map_err(|error| Refusal::from(&error))
+}
+
 async fn change_kept(
     State(applier): State<Applier>,
     Payload(request): Payload<KeptRequest, DOCUMENT_BYTES_MAX>,
@@ -209,14 +234,14 @@ async fn failing_tests(State(applier): State<Applier>) -> Json<Vec<String>> {
 
 async fn observe(
     State(applier): State<Applier>,
-    Payload(request): Payload<ObserveRequest, CONFIG_BYTES_MAX>,
+    Payload(request): Payload<ObserveRequest, PREVIEW_BYTES_MAX>,
 ) -> Result<Json<Observed>, Refusal> {
     applier.observe(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(
     State(applier): State<Applier>,
-    Payload(request): Payload<PreviewRequest, CONFIG_BYTES_MAX>,
+    Payload(request): Payload<PreviewRequest, PREVIEW_BYTES_MAX>,
 ) -> Result<Json<Preview>, Refusal> {
     applier.preview(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
@@ -245,6 +270,26 @@ impl From<&ApplyRefusal> for Refusal {
     fn from(refused: &ApplyRefusal) -> Self {
         let status = StatusCode::from_u16(refused.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         Self::new(status, refused.code(), chain(refused)).hint(refused.hint())
+    }
+}
+
+impl From<&ContentError> for Refusal {
+    fn from(error: &ContentError) -> Self {
+        let (status, code, hint) = match error {
+            ContentError::NoRoom { .. } => (
+                StatusCode::CONFLICT,
+                "no_room",
+                "make room there: the node keeps each file in /var/lib/muster, in addition to its installed copy",
+            ),
+            ContentError::Gap => (StatusCode::SERVICE_UNAVAILABLE, "content_gap", "send the file from its beginning"),
+            ContentError::Mismatch => {
+                (StatusCode::BAD_REQUEST, "bad_content", "run the command again, which sends the file anew")
+            }
+            ContentError::Disk(_) => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "content", "`muster status` shows the faults of the node's disks")
+            }
+        };
+        Self::new(status, code, chain(error)).hint(hint)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Runs the steps of a document: skips those that are done, and records the results of the others.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -17,7 +19,8 @@ use super::limit::{Limit, PACKAGES_TIMEOUT};
 use super::progress::{Failure, Run, milliseconds};
 use super::removal::{Attempt, List, Stage};
 use super::steps::data::Gate;
-use super::steps::{self, PowerDue, StepError};
+use super::steps::kinds::copy;
+use super::steps::{self, Dependents, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
 
@@ -44,6 +47,7 @@ pub(super) struct Worker {
     pub(super) shared: Arc<Shared>,
     pub(super) run: Arc<Run>,
     pub(super) document: CloudConfig,
+    pub(super) dependents: Dependents,
     pub(super) mode: Mode,
     /// Whether a command has run: it may have changed the results of other steps.
     pub(super) commands_ran: bool,
@@ -86,6 +90,7 @@ impl Worker {
             Err(Stop) => ConfigPhase::Failed,
         };
         self.forget_downloads();
+        self.shared.tidy_content().await;
         if self.commands_ran {
             self.settle(&drifted);
         }
@@ -147,7 +152,7 @@ impl Worker {
         if self.verify_sources().await.is_err() {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
-        let Ok(gate) = self.declare_data().await else {
+        let Ok(gate) = self.hand_over_files().await.and(self.declare_data().await) else {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         };
         let removed = self.undo_removed(Stage::BeforeSteps).await;
@@ -212,6 +217,8 @@ impl Worker {
             interrupted: false,
             left_over: false,
             may_hide_files: false,
+            spares_edits: false,
+            before_change: &|_| Ok(()),
             is_approved: &|_| false,
             running: &mut |_| Ok(()),
             note: &mut |_| Ok(()),
@@ -223,8 +230,8 @@ impl Worker {
     async fn steps(&mut self, mut gate: Gate) -> Result<(), Stop> {
         let held = List::read(&self.shared.folder).map(List::into_held_steps).unwrap_or_default();
         self.prepare_units()?;
-        let files_end =
-            self.document.steps.iter().rposition(|step| matches!(step.kind, StepKind::File(_))).unwrap_or(0);
+        let writes_files = |step: &Step| matches!(step.kind, StepKind::File(_) | StepKind::Copy(_));
+        let files_end = self.document.steps.iter().rposition(writes_files).unwrap_or(0);
         let after_files =
             (files_end..self.document.steps.len()).find(|at| self.document.steps[*at].purpose() >= Purpose::Command);
         let mut index = 0;
@@ -288,7 +295,8 @@ impl Worker {
         let step = &self.document.steps[index];
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
-        let is_spared = self.run.spared.contains(&step.id);
+        // A copy spares single files.
+        let is_spared = self.run.spared.contains(&step.id) && step.copy().is_none();
         // Such a step begins with its test, which must not block the agent.
         let tests_itself = step.kind.has_test() && self.mode == Mode::Ask;
         if let Some(done) = done.as_ref().filter(|done| done.hash == hash && !tests_itself)
@@ -310,8 +318,7 @@ impl Worker {
         if matches!(step.purpose(), Purpose::Software | Purpose::Service) && !tests_itself {
             self.commands_ran = true;
         }
-        let step = &self.document.steps[index];
-        let result = match self.mark_reloads(step) {
+        let result = match self.mark_reloads(index) {
             Ok(()) => self.apply(index, memo, interrupted, left_over).await,
             Err(error) => Err(StepError::Journal(error)),
         };
@@ -390,13 +397,19 @@ impl Worker {
 
     /// Marks all reload steps that depend on a file before it is written, and a reload step before it runs, so that they
     /// run even after a crash or failure. The same holds for the password of an account that is created again.
-    fn mark_reloads(&self, begun: &Step) -> io::Result<()> {
-        let is_due = |step: &&Step| {
-            let is_itself = step.purpose() == Purpose::Service && step.id == begun.id && !step.kind.has_test();
-            is_itself || steps::makes_due(&self.shared.machine, begun, step)
-        };
-        let mut reloads = self.document.steps.iter().filter(is_due);
-        reloads.try_for_each(|reload| self.shared.journal(|journal| journal.due(reload.id.as_str())))
+    /// A copy is marked too, since its record shows what is done only when the step has ended.
+    fn mark_reloads(&self, index: usize) -> io::Result<()> {
+        let begun = &self.document.steps[index];
+        let mut due = self.dependents.of_step(&self.shared.machine, begun);
+        let is_due_itself = begun.purpose() == Purpose::Service && !begun.kind.has_test() || begun.copy().is_some();
+        due.extend(is_due_itself.then_some(index));
+        self.mark_due(due)
+    }
+
+    fn mark_due(&self, steps: BTreeSet<usize>) -> io::Result<()> {
+        steps
+            .into_iter()
+            .try_for_each(|at| self.shared.journal(|journal| journal.due(self.document.steps[at].id.as_str())))
     }
 
     async fn apply(
@@ -425,6 +438,9 @@ impl Worker {
             self.shared.journal(|journal| journal.started(begun))
         };
         let mut note = |memo| self.shared.journal(|journal| journal.started(Started { memo, ..started.clone() }));
+        let before_change = |changed: &[PathBuf]| {
+            step.copy().map_or(Ok(()), |copy| self.mark_due(self.dependents.of_changes(copy, changed)))
+        };
         let mut context = Context {
             machine: &self.shared.machine,
             step,
@@ -435,6 +451,8 @@ impl Worker {
             interrupted,
             left_over,
             may_hide_files: self.mode == Mode::Boot || self.shared.is_new_machine(self.run.follows_document),
+            spares_edits: self.mode == Mode::Boot || self.run.is_return,
+            before_change: &before_change,
             is_approved: &|item| List::read(&self.shared.folder).is_ok_and(|list| list.is_approved(item)),
             running: &mut running,
             note: &mut note,
@@ -492,7 +510,7 @@ impl Worker {
     }
 
     /// The steps whose results are missing before the commands of a boot run.
-    fn drifted_before_boot(&self) -> Vec<StepId> {
+    fn drifted_before_boot(&self) -> BTreeSet<StepId> {
         let has_drifted = |step: &&Step| {
             let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
             step.purpose() != Purpose::Service
@@ -503,7 +521,7 @@ impl Worker {
 
     /// Checks which results of other steps were changed by commands. These changes are intended, so they are not reverted
     /// later. A step that this run has not reached, or that had `drifted` before, may have been changed by hand.
-    fn settle(&self, drifted: &[StepId]) {
+    fn settle(&self, drifted: &BTreeSet<StepId>) {
         for (step, slot) in self.document.steps.iter().zip(self.run.slots()) {
             let is_reached = matches!(slot.outcome, StepOutcome::Done | StepOutcome::Unchanged);
             // A unit that has stopped may have crashed.
@@ -516,6 +534,16 @@ impl Worker {
             }
             let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
             let Some(mut done) = done else { continue };
+            if let Some(copied) = step.copy() {
+                match copy::upkeep::accept_changes(&self.shared.machine, copied) {
+                    Ok(true) => self.run.warn(muster_api::sentences::changed_by_command(&step.id)),
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::warn!(error = error.one_line(), "cannot record the changes made by commands");
+                    }
+                }
+                continue;
+            }
             let before = done.memo.clone();
             if step.purpose() == Purpose::Software {
                 done.memo.adjusted_paths = steps::differing_paths(&self.shared.machine, &step.kind);

@@ -50,7 +50,12 @@ pub(crate) fn before_start(machine: &Machine, state_dir: &Path) -> Result<(), Mi
     run(machine, state_dir, false)
 }
 
-/// The same for a host that leaves its cluster. It needs no way back, and must also get rid of an unreadable document.
+/// Whether the node has records of an earlier agent that `before_start` has yet to convert.
+pub(crate) fn are_due(state_dir: &Path) -> Result<bool, StepError> {
+    Ok(state_dir.join(node::JOURNAL).exists() && Marker::read(state_dir)?.finished < MIGRATIONS.len())
+}
+
+/// The same as `before_start` for a host that leaves its cluster. It needs no way back, and must also get rid of an unreadable document.
 pub(crate) fn before_leaving(machine: &Machine, state_dir: &Path) -> Result<(), MigrationError> {
     run(machine, state_dir, true)?;
     end_way_back(machine, state_dir)

@@ -49,6 +49,20 @@ impl IntoResponse for Refusal {
     }
 }
 
+/// A body with a size limit.
+#[derive(Debug)]
+pub(crate) struct RawPayload<const BYTES_MAX: usize>(pub(crate) Bytes);
+
+impl<S: Sync, const BYTES_MAX: usize> FromRequest<S> for RawPayload<BYTES_MAX> {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Refusal> {
+        let node = request.extensions().get::<Arc<Node>>().expect("the router adds the node to every request");
+        let limit = node.limits.body;
+        read(request.into_body(), BYTES_MAX, limit).await.map(Self)
+    }
+}
+
 /// A JSON body with a size limit.
 #[derive(Debug)]
 pub(crate) struct Payload<T, const BYTES_MAX: usize>(pub(crate) T);
@@ -56,10 +70,8 @@ pub(crate) struct Payload<T, const BYTES_MAX: usize>(pub(crate) T);
 impl<S: Sync, T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<S> for Payload<T, BYTES_MAX> {
     type Rejection = Refusal;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Refusal> {
-        let node = request.extensions().get::<Arc<Node>>().expect("the router adds the node to every request");
-        let limit = node.limits.body;
-        let body = read(request.into_body(), BYTES_MAX, limit).await?;
+    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+        let RawPayload(body) = RawPayload::<BYTES_MAX>::from_request(request, state).await?;
         let read = serde_json::from_slice(&body);
         // The error message contains line and column but no content, which may contain secrets.
         read.map(Self).map_err(|error| {

@@ -5,7 +5,8 @@ use crate::access::Entry;
 use crate::effect::{Attribute, Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
-use crate::kinds::file::Owner;
+use crate::kinds::earlier::Earlier;
+use crate::kinds::owner::Owner;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
@@ -79,7 +80,7 @@ impl Listed for Attributes {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None
@@ -128,7 +129,7 @@ impl Listed for Folder {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

@@ -1,6 +1,6 @@
 //! Holds the lines of a file with an index, so that a rule finds its lines without reading all others.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -24,6 +24,8 @@ pub struct LineFile {
     labels: Vec<Label>,
     /// Each line by its `folded` text.
     texts: BTreeSet<(Vec<u8>, Label)>,
+    /// Each line by its `unprefixed` text. Only rules with `match` need it.
+    words: OnceCell<BTreeSet<(Vec<u8>, Label)>>,
     headers: BTreeSet<Label>,
     /// The headers by their names.
     sections: BTreeSet<(Vec<u8>, Label)>,
@@ -72,6 +74,14 @@ impl LineFile {
     pub(super) fn beginning_with(&self, text: &[u8]) -> impl Iterator<Item = usize> {
         let start = folded(text);
         let later = self.texts.range((start.clone(), Label::default())..);
+        later.take_while(move |(text, _)| text.starts_with(&start)).filter_map(|(_, label)| self.position(label))
+    }
+
+    /// The same, apart from all characters before the first letter or digit.
+    pub(super) fn with_first_word(&self, text: &[u8]) -> impl Iterator<Item = usize> {
+        let index = || self.lines.iter().map(|line| unprefixed(line)).zip(self.labels.iter().cloned()).collect();
+        let start = unprefixed(text);
+        let later = self.words.get_or_init(index).range((start.clone(), Label::default())..);
         later.take_while(move |(text, _)| text.starts_with(&start)).filter_map(|(_, label)| self.position(label))
     }
 
@@ -166,6 +176,9 @@ impl LineFile {
     fn index(&mut self, at: usize) {
         let (line, label) = (&self.lines[at], &self.labels[at]);
         self.texts.insert((folded(line), label.clone()));
+        if let Some(words) = self.words.get_mut() {
+            words.insert((unprefixed(line), label.clone()));
+        }
         if let Some(name) = header(line) {
             self.headers.insert(label.clone());
             self.sections.insert((name.to_vec(), label.clone()));
@@ -183,6 +196,9 @@ impl LineFile {
     fn unindex(&mut self, at: usize) {
         let (line, label) = (&self.lines[at], &self.labels[at]);
         self.texts.remove(&(folded(line), label.clone()));
+        if let Some(words) = self.words.get_mut() {
+            words.remove(&(unprefixed(line), label.clone()));
+        }
         if let Some(name) = header(line) {
             self.headers.remove(label);
             self.sections.remove(&(name.to_vec(), label.clone()));
@@ -248,6 +264,10 @@ impl Scope {
 /// The form in which lines are indexed.
 pub(super) fn folded(line: &[u8]) -> Vec<u8> {
     line.trim_ascii().to_ascii_lowercase()
+}
+
+fn unprefixed(line: &[u8]) -> Vec<u8> {
+    line[line.iter().position(u8::is_ascii_alphanumeric).unwrap_or(line.len())..].to_ascii_lowercase()
 }
 
 /// Without its line break.

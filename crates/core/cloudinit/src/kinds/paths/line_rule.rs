@@ -8,6 +8,7 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::line_file::{Line, LineFile, Scope, are_equal, bare, header};
+use super::line_start::first_word;
 use crate::fingerprint::Fingerprint;
 
 /// How many of its earlier texts a rule recognises.
@@ -179,11 +180,13 @@ impl LineRule {
         }
         let pattern = self.pattern.as_deref().and_then(|text| Regex::new(text).ok());
         let texts: Vec<&Line> = own.iter().chain(known.iter().flat_map(|known| &known.written).flatten()).collect();
-        let mut found: Vec<usize> = if pattern.is_some() {
+        let word = self.pattern.as_deref().and_then(first_word);
+        let mut found: Vec<usize> = if pattern.is_some() && word.is_none() {
             scope.positions().collect()
         } else {
             let with_key = self.key.iter().flat_map(|key| file.beginning_with(key.as_bytes()));
-            scope.narrowed(texts.iter().flat_map(|text| file.similar(text)).chain(with_key))
+            let with_word = word.iter().flat_map(|word| file.with_first_word(word.as_bytes()));
+            scope.narrowed(texts.iter().flat_map(|text| file.similar(text)).chain(with_key).chain(with_word))
         };
         found.retain(|at| {
             let line = bare(&file.lines()[*at]);

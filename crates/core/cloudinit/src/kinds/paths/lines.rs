@@ -11,6 +11,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
@@ -28,13 +29,22 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Adds what another entry says about the same file. Of two rules for the same line, the later one counts.
+    /// Adds what another entry says about the same file.
     pub(crate) fn join(&mut self, other: Self) {
-        let ids: BTreeSet<String> = other.rules.iter().map(LineRule::id).collect();
-        self.rules.retain(|rule| !ids.contains(&rule.id()));
         self.rules.extend(other.rules);
-        self.validators.extend(other.validators);
-        self.validators.dedup();
+        for validator in other.validators {
+            if self.validators.last() != Some(&validator) {
+                self.validators.push(validator);
+            }
+        }
+    }
+
+    /// Of two joined rules for the same line, the later one counts.
+    pub(crate) fn drop_replaced_rules(&mut self) {
+        let mut ids = BTreeSet::new();
+        self.rules.reverse();
+        self.rules.retain(|rule| ids.insert(rule.id()));
+        self.rules.reverse();
     }
 
     pub fn item(&self, rule: &LineRule) -> Item {
@@ -105,7 +115,7 @@ impl Listed for Lines {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

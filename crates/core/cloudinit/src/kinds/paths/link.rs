@@ -5,6 +5,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
@@ -68,7 +69,7 @@ impl Listed for Link {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

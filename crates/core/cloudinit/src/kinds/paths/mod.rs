@@ -4,5 +4,6 @@ pub mod attributes;
 pub mod line_file;
 mod line_order;
 pub mod line_rule;
+mod line_start;
 pub mod lines;
 pub mod link;

@@ -9,6 +9,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Watcher};
 use crate::step::{Class, Step, StepHash};
 
@@ -22,7 +23,8 @@ pub struct Archive {
     /// The number of leading folders that are removed from each path.
     pub strip: u16,
     pub timeout: Option<Duration>,
-    /// The files in the folder that other steps write or delete. These steps take precedence.
+    /// The files in the folder that other steps write or delete. These steps take precedence. A path with a slash at
+    /// its end stands for the files of that copied tree.
     pub overridden: Vec<String>,
 }
 
@@ -90,8 +92,8 @@ impl Listed for Archive {
         Some(self.pinned())
     }
 
-    fn link(&mut self, earlier: &[Step]) {
-        self.overridden = super::files_in(&self.folder, earlier);
+    fn link(&mut self, earlier: &Earlier) {
+        self.overridden = earlier.files_in(&self.folder);
     }
 
     fn watcher(&self) -> Option<Watcher> {

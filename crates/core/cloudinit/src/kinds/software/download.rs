@@ -12,7 +12,8 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
-use crate::kinds::file::Owner;
+use crate::kinds::earlier::Earlier;
+use crate::kinds::owner::Owner;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
@@ -27,7 +28,8 @@ pub struct Download {
     /// Of all its files.
     pub owner: Option<Owner>,
     pub timeout: Option<Duration>,
-    /// The files below the path that other steps write or delete. These steps take precedence.
+    /// The files below the path that other steps write or delete. These steps take precedence. A path with a slash at
+    /// its end stands for the files of that copied tree.
     pub overridden: Vec<String>,
 }
 
@@ -128,8 +130,8 @@ impl Listed for Download {
         Some(self.source.clone())
     }
 
-    fn link(&mut self, earlier: &[Step]) {
-        self.overridden = super::files_in(&self.path, earlier);
+    fn link(&mut self, earlier: &Earlier) {
+        self.overridden = earlier.files_in(&self.path);
     }
 
     fn watcher(&self) -> Option<Watcher> {
@@ -180,7 +182,7 @@ impl Listed for Checkout {
         self.0.source()
     }
 
-    fn link(&mut self, earlier: &[Step]) {
+    fn link(&mut self, earlier: &Earlier) {
         self.0.link(earlier);
     }
 

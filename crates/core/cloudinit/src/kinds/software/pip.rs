@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use crate::Source;
 use crate::access::Entry;
+use crate::content::FileSum;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::file::FileStep;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Watcher};
 use crate::step::{Class, Step, StepHash};
@@ -19,7 +21,8 @@ pub struct Pip {
     /// In the format of `requirements.txt`.
     pub requirements: String,
     pub timeout: Option<Duration>,
-    /// The files in the folder that other steps write or delete. These steps take precedence.
+    /// The files in the folder that other steps write or delete. These steps take precedence. A path with a slash at
+    /// its end stands for the files of that copied tree.
     pub overridden: Vec<String>,
     /// The hashes of the steps that fill the paths which the requirements name. `None` for the key `pip` of recipes, whose
     /// hash does not cover them.
@@ -29,6 +32,11 @@ pub struct Pip {
 impl Pip {
     pub fn item(&self) -> Item {
         Item::Software { kind: "pip".to_owned(), folder: self.folder.clone() }
+    }
+
+    /// The parts of requirements that may be paths on the node.
+    pub fn words(requirements: &str) -> impl Iterator<Item = &str> {
+        requirements.split([' ', '\n', '=', '[']).map(|word| word.trim_start_matches("file://"))
     }
 
     pub fn requirements_file(&self) -> FileStep {
@@ -88,14 +96,22 @@ impl Listed for Pip {
         None
     }
 
-    fn link(&mut self, earlier: &[Step]) {
-        self.overridden = super::files_in(&self.folder, earlier);
-        let words = || self.requirements.split([' ', '\n', '=', '[']).map(|word| word.trim_start_matches("file://"));
-        let is_named = |step: &&Step| {
-            step.kind.filled_path().is_some_and(|path| words().any(|word| Path::new(word).starts_with(path)))
+    fn link(&mut self, earlier: &Earlier) {
+        self.overridden = earlier.files_in(&self.folder);
+        let words: Vec<&str> = Self::words(&self.requirements).collect();
+        let input = |step: &Step| {
+            if let Some(tree) = step.copy().filter(|copy| copy.is_tree()) {
+                // A unit may watch the same folder, and the files of a folder are no inputs.
+                let files = words.iter().filter(|word| **word != tree.path);
+                let sum: FileSum = files.filter_map(|word| tree.watched.get(*word)).copied().sum();
+                return (sum != FileSum::default()).then(|| sum.to_string());
+            }
+            let path = step.kind.filled_path()?;
+            words.iter().any(|word| Path::new(word).starts_with(path)).then(|| step.hash.to_string())
         };
+        let found = earlier.steps().iter().filter_map(input);
         if let Some(inputs) = &mut self.inputs {
-            *inputs = earlier.iter().filter(is_named).map(|step| step.hash.to_string()).collect();
+            *inputs = found.collect();
         }
     }
 

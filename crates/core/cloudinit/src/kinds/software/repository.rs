@@ -8,6 +8,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::file::FileStep;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Watcher};
 use crate::step::{Class, Step, StepHash};
@@ -113,7 +114,7 @@ impl Listed for Repository {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

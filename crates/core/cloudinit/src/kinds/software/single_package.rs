@@ -7,6 +7,7 @@ use crate::access::Entry;
 use crate::effect::{Item, Items};
 use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
+use crate::kinds::earlier::Earlier;
 use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watcher};
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
@@ -73,7 +74,7 @@ impl Listed for PackageHold {
         None
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None
@@ -122,9 +123,9 @@ impl Listed for AbsentPackage {
         None
     }
 
-    fn link(&mut self, earlier: &[Step]) {
+    fn link(&mut self, earlier: &Earlier) {
         let name = |item| if let Item::Package(name) = item { Some(name) } else { None };
-        self.declared = crate::items(earlier).into_iter().filter_map(name).collect();
+        self.declared = crate::items(earlier.steps()).into_iter().filter_map(name).collect();
     }
 
     fn watcher(&self) -> Option<Watcher> {
@@ -174,7 +175,7 @@ impl Listed for PackageFile {
         Some(self.source.clone())
     }
 
-    fn link(&mut self, _: &[Step]) {}
+    fn link(&mut self, _: &Earlier) {}
 
     fn watcher(&self) -> Option<Watcher> {
         None

@@ -89,7 +89,7 @@ impl List {
                 | Item::Line { .. }
                 | Item::Hold(_)
                 | Item::AbsentPackage(_) => true,
-                Item::File(_) => !item.is_list_of_rights() && !undoer.is_shared(item),
+                Item::File(_) | Item::Copy { .. } => !item.is_list_of_rights() && !undoer.is_shared(item),
                 _ => item.gives_access(),
             };
             entry.reason = (!is_due).then(|| BY_LEDGER.to_owned());

@@ -1,6 +1,6 @@
 //! Stores what has left the documents of this node: what is still to be undone, and what is kept.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::reloads::Reloads;
 use crate::apply::journal::{Done, Facts};
-use crate::apply::steps::Machine;
+pub(super) use crate::apply::steps::kinds::copy::departure::NOT_PRUNED;
+use crate::apply::steps::{Dependents, Machine};
 use crate::node::records::{self, Loss};
 
 const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
-const KEPT_MAX: usize = 5000;
-pub(super) const NOT_PRUNED: &str = "it left the file while `prune` was off";
+const KEPT_MAX: usize = 50_000;
 pub(super) const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
 const FOR_DATA: &str = "the data on this machine may need it";
 
@@ -32,6 +32,13 @@ pub(in crate::apply) struct List {
     pub(super) entries: Vec<Entry>,
     #[serde(default)]
     pub(super) reloads: Reloads,
+    /// The files among the entries that copies of the current document are going to take over, each with whether a command
+    /// has changed it. They do not count as left.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) handed_over: BTreeMap<String, bool>,
+    /// The copies that were not done when the current document began. They may have entries for other steps.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) changed_copies: BTreeSet<Item>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -104,21 +111,31 @@ impl List {
         let lacked_origins = std::mem::take(&mut self.lacks_origins);
         let wanted = self.wanted(&transition.new.steps);
         let recipe_of = |item: &Item| old_origins.recipes.get(&item.to_string()).cloned();
+        let watching = transition.watchers_of_done_steps();
         let mut leaving = Vec::new();
-        for step in transition.old.iter().filter(|step| transition.is_lasting(step, &old_origins)) {
-            let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
-            let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
-            let declared = file.and_then(|file| old_origins.needed_by_data.get(&file.path)).copied();
-            let is_secret = file.and_then(muster_cloudinit::FileStep::new_mode).is_some_and(|mode| mode & 0o104 == 0);
+        for (at, step) in
+            transition.old.iter().enumerate().filter(|(_, step)| transition.is_lasting(step, &old_origins))
+        {
+            let (path, mode) = match &step.kind {
+                StepKind::File(file) => (Some(&file.path), file.new_mode()),
+                StepKind::Copy(copy) => (Some(&copy.path), copy.mode),
+                _ => (None, None),
+            };
+            let recipe = path.and_then(|path| old_origins.recipes.get(path));
+            let declared = path.and_then(|path| old_origins.needed_by_data.get(path)).copied();
+            let is_secret = mode.is_some_and(|mode| mode & 0o104 == 0);
             let has_data =
                 recipe.map_or(lacked_origins && is_protected, |recipe| old_origins.with_data.contains(recipe));
             // The settings of a file or account that is kept matter again when it returns to a document.
-            for mut effect in transition.effects(step).into_iter().filter(|effect| !wanted.contains(&effect.item)) {
+            let effects = transition.effects(step, watching.contains(&at));
+            for mut effect in effects.into_iter().filter(|effect| !wanted.contains(&effect.item)) {
                 if let Some(text) = old_origins.commands.get(&effect.step) {
                     effect.step = format!("{} (`{text}`)", effect.step);
                 }
                 let is_for_data = match effect.item {
-                    Item::File(_) => has_data && declared.unwrap_or(is_secret) && !effect.item.is_list_of_rights(),
+                    Item::File(_) | Item::Copy { .. } => {
+                        has_data && declared.unwrap_or(is_secret) && !effect.item.is_list_of_rights()
+                    }
                     Item::Mount(_) => is_protected && may_hold_data(step),
                     _ => false,
                 };
@@ -135,31 +152,24 @@ impl List {
             }
         }
         self.add_all(leaving);
+        self.note_copies(transition, &wanted);
         for item in old_origins.units.iter().cloned().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
-            self.add(Entry {
-                recipe: recipe_of(&effect.item),
-                effect,
-                reason: None,
-                is_shared: false,
-                is_for_data: false,
-            });
+            let recipe = recipe_of(&effect.item);
+            self.add(Entry::due(effect, recipe));
         }
         for (port, what) in
             old_origins.open_ports.clone().into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted))
         {
             let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
-            self.add(Entry {
-                recipe: recipe_of(&effect.item),
-                effect,
-                reason: None,
-                is_shared: false,
-                is_for_data: false,
-            });
+            let recipe = recipe_of(&effect.item);
+            self.add(Entry::due(effect, recipe));
         }
 
         let with_lines: BTreeSet<&str> =
             wanted.iter().filter(|item| matches!(item, Item::Line { .. })).filter_map(Item::path).collect();
+        let others = wanted.iter().filter(|item| !matches!(item, Item::Link(_)));
+        let places: BTreeSet<&str> = others.filter_map(Item::place).collect();
         for entry in &mut self.entries {
             let item = &entry.effect.item;
             if is_protected && item.is_command() && !item.is_port_filter() {
@@ -168,7 +178,7 @@ impl List {
             let is_pruned = transition.new.prunes && !self.origins.left_earlier.contains(&item.to_string());
             let is_in_way = match item {
                 // Another step would write through it, or work on its result.
-                Item::Link(path) => wanted.iter().any(|other| other != item && other.place() == Some(path)),
+                Item::Link(path) => places.contains(path.as_str()),
                 Item::Line { path, .. } => with_lines.contains(path.as_str()),
                 Item::Hold(name) => {
                     wanted.contains(&Item::Package(name.clone())) || wanted.contains(&Item::AbsentPackage(name.clone()))
@@ -191,7 +201,9 @@ impl List {
 
     /// The origins with which the current document is applied again after another one. What is kept now stays kept.
     pub(in crate::apply) fn origins_for_return(self) -> Origins {
-        let kept = self.entries.iter().filter(|entry| entry.reason.is_some());
+        // The record of a tree says which of its leftovers are kept.
+        let is_kept = |entry: &&Entry| entry.reason.is_some() && !matches!(entry.effect.item, Item::Leftovers(_));
+        let kept = self.entries.iter().filter(is_kept);
         let left_earlier = kept.map(|entry| entry.effect.item.to_string()).collect();
         Origins { left_earlier, approved: BTreeSet::new(), ..self.origins }
     }
@@ -201,7 +213,7 @@ impl List {
     }
 
     /// Each takes the place of an earlier entry for the same item, at the end of the list.
-    fn add_all(&mut self, mut new: Vec<Entry>) {
+    pub(super) fn add_all(&mut self, mut new: Vec<Entry>) {
         let mut items = BTreeSet::new();
         new.reverse();
         new.retain(|entry| items.insert(entry.effect.item.clone()));
@@ -241,6 +253,10 @@ impl List {
         self.entries.iter().any(|entry| entry.effect.item == *item)
     }
 
+    pub(in crate::apply) fn items(&self) -> BTreeSet<&Item> {
+        self.entries.iter().map(|entry| &entry.effect.item).collect()
+    }
+
     pub(super) fn wanted(&self, steps: &[Step]) -> BTreeSet<Item> {
         let units = self.origins.units.iter().cloned().map(Item::Unit);
         items(steps).into_iter().chain(units).chain(self.origins.open_ports.keys().copied().map(Item::Port)).collect()
@@ -253,8 +269,11 @@ impl List {
             return Vec::new();
         }
         let wanted = self.wanted(steps);
-        let mut left: Vec<Entry> =
-            self.entries.iter().rev().filter(|entry| entry.effect.item.has_left(&wanted)).cloned().collect();
+        let has_left = |entry: &&Entry| match &entry.effect.item {
+            Item::File(path) | Item::Addition { path, .. } if self.handed_over.contains_key(path) => false,
+            item => item.has_left(&wanted),
+        };
+        let mut left: Vec<Entry> = self.entries.iter().rev().filter(has_left).cloned().collect();
         let has_software = left.iter().any(|entry| matches!(entry.effect.item, Item::Software { .. }));
         left.sort_by_key(|entry| match entry.effect.item {
             Item::MountFlags(_) | Item::Reload(_) | Item::Ensured(_) => 0,
@@ -303,25 +322,34 @@ impl Transition<'_> {
                 let will_run = |new: &Step| self.carried.iter().all(|done| done.hash != new.hash.as_str());
                 !self.new.commands(command.section).any(|new| is_new(new) && will_run(new))
             }
-            StepKind::Reload(reload) => !reload.files.iter().any(|path| {
-                origins.recipes.contains_key(path)
-                    || ["/etc/muster/", "/etc/ssh/"].iter().any(|own| path.starts_with(own))
-            }),
+            StepKind::Reload(reload) => {
+                let trees = reload.watching.trees.iter().map(|watched| &watched.tree);
+                !reload.files.iter().chain(trees).any(|path| {
+                    origins.recipes.contains_key(path)
+                        || ["/etc/muster/", "/etc/ssh/"].iter().any(|own| path.starts_with(own))
+                })
+            }
             _ => false,
         }
     }
 
+    /// The positions of the old steps that watch a step which is done.
+    fn watchers_of_done_steps(&self) -> BTreeSet<usize> {
+        let dependents = Dependents::new(self.old);
+        let done = self.old.iter().filter(|step| self.facts.done.contains_key(step.id.as_str()));
+        done.flat_map(|step| dependents.watchers(step)).collect()
+    }
+
     /// What the node has of a step of the old document.
-    fn effects(&self, step: &Step) -> Vec<Effect> {
+    fn effects(&self, step: &Step, watches_done_step: bool) -> Vec<Effect> {
         let id = step.id.as_str();
         let done = self.facts.done.get(id);
         let has_effects = match step.purpose() {
             Purpose::BootCommand | Purpose::Command => done.is_some(),
             // A unit is recorded before the first step. The journal forgets a reload whenever it is due again.
-            Purpose::Service => {
-                step.class == Class::Converge
-                    || self.old.iter().any(|file| step.watches(file) && self.facts.done.contains_key(file.id.as_str()))
-            }
+            Purpose::Service => step.class == Class::Converge || watches_done_step,
+            // A copy may have taken files over before it has begun. Its record says what it has.
+            Purpose::File if step.copy().is_some() => true,
             Purpose::File
             | Purpose::Folder
             | Purpose::Mount
@@ -354,6 +382,11 @@ impl Transition<'_> {
 }
 
 impl Entry {
+    /// It is to be undone.
+    pub(super) fn due(effect: Effect, recipe: Option<String>) -> Self {
+        Self { effect, recipe, reason: None, is_shared: false, is_for_data: false }
+    }
+
     pub(super) fn kept_for(reason: &str, effect: Effect, recipe: Option<String>) -> Self {
         Self { effect, recipe, reason: Some(reason.to_owned()), is_shared: false, is_for_data: false }
     }

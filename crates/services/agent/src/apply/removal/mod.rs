@@ -3,16 +3,19 @@
 //! An item is put on the list before the journal forgets its step, and leaves the list after it was undone. So a run that is
 //! killed at any point is continued by the next one.
 
+mod copies;
 mod generated;
 mod handover;
 mod leaving;
 mod list;
 mod mounts;
+mod prediction;
 mod reloads;
 mod shared;
 mod units;
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,6 +33,7 @@ use super::progress::{Failure, milliseconds};
 use super::request::blocking;
 use super::step_runner::{Stop, Worker};
 use super::steps::StepError;
+use super::steps::kinds::copy::{self, departure::Extent};
 use super::steps::kinds::paths::lines::LineFiles;
 use super::steps::undo::{Assessment, Undoer};
 use super::{Applier, ApplyRefusal, Shared};
@@ -80,59 +84,41 @@ impl Stage {
             _ => Self::BeforeSteps,
         }
     }
-}
 
-impl List {
-    /// What would be undone, and what would be kept. Changes nothing, but may block.
-    pub(super) fn predict(&self, undoer: &Undoer<'_>) -> (Vec<Removal>, Vec<Kept>) {
-        let mut removals: Vec<Removal> = Vec::new();
-        let mut kept = Vec::new();
-        let mut files = LineFiles::default();
-        for entry in self.left(undoer.wanted) {
-            let may_close = matches!(entry.effect.item, Item::Port(_))
-                && entry.reason.is_none()
-                && removals.iter().any(|removal| removal.interrupts_work);
-            match (undoer.assess_with(&entry.effect, &mut files), &entry.reason) {
-                (Ok(Assessment::Gone | Assessment::WithFolder), _) => {}
-                _ if may_close => {}
-                (Ok(Assessment::Undo(_)), None) if entry.effect.has_undo() => {
-                    removals.push(removal(
-                        &entry.effect.item,
-                        &format!("the `undo` of the former {} runs", entry.effect.step),
-                    ));
-                }
-                (Ok(Assessment::Undo(effect)), None) => removals.push(removal(&entry.effect.item, effect)),
-                (Ok(Assessment::Undo(_)), Some(reason)) => kept.push(entry.kept(reason)),
-                (Ok(Assessment::OnRequest(reason) | Assessment::Stays(reason)), _) => kept.push(entry.kept(reason)),
-                (Ok(Assessment::Shared), reason) => {
-                    let path = entry.effect.item.path().filter(|_| reason.is_none() || entry.is_shared);
-                    kept.push(Kept { shared_file: path.map(str::to_owned), ..entry.kept(SHARED) });
-                }
-                (Err(error), _) => kept.push(entry.kept(&muster_stdx::chain(&error))),
-            }
-        }
-        let reloads = self.predict_reloads(undoer, &removals, &mut kept);
-        removals.extend(reloads);
-        kept.sort();
-        kept.dedup_by(|one, other| one.item == other.item);
-        (removals, kept)
-    }
-
-    /// Software and folders stay until the steps have installed their successors, unless they are in their way, or on a mount that leaves.
-    fn stage_of(&self, item: &Item, steps: &[Step]) -> Stage {
-        let (Item::Software { folder, .. } | Item::Folder(folder)) = item else { return Stage::of(item) };
+    /// Software and folders stay until the steps have installed their successors, unless they are in their way, or on one of
+    /// the `mounts` that leave.
+    fn of_folder(folder: &str, wanted: &BTreeSet<Item>, mounts: &BTreeSet<Item>) -> Self {
         let folder = Path::new(folder);
         let overlaps = |wanted: &Item| match wanted {
-            Item::Software { folder: other, .. } => folder.starts_with(other) || Path::new(other).starts_with(folder),
+            Item::Software { folder: other, .. } | Item::Copy { path: other, .. } => {
+                folder.starts_with(other) || Path::new(other).starts_with(folder)
+            }
             Item::File(other) | Item::Link(other) => folder.starts_with(other),
             _ => false,
         };
-        let contains_it = |left: &Entry| matches!(&left.effect.item, Item::Mount(point) if folder.starts_with(point));
-        if self.wanted(steps).iter().any(overlaps) || self.left(steps).iter().any(contains_it) {
-            Stage::BeforeSteps
-        } else {
-            Stage::AfterSteps
-        }
+        let contains_it = |left: &Item| matches!(left, Item::Mount(point) if folder.starts_with(point));
+        if wanted.iter().any(overlaps) || mounts.iter().any(contains_it) { Self::BeforeSteps } else { Self::AfterSteps }
+    }
+}
+
+impl List {
+    /// The entries that are to be undone in a stage, in their order.
+    fn due_in(&self, stage: Stage, steps: &[Step]) -> Vec<Entry> {
+        let mut left = self.left(steps);
+        let wanted = LazyCell::new(|| self.wanted(steps));
+        let mounts = left.iter().map(|entry| &entry.effect.item).filter(|item| matches!(item, Item::Mount(_)));
+        let mounts: BTreeSet<Item> = mounts.cloned().collect();
+        left.retain(|entry| {
+            let item = &entry.effect.item;
+            // Somebody may have restricted a mount to rescue its data.
+            let is_approved = !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
+            let own_stage = match item {
+                Item::Software { folder, .. } | Item::Folder(folder) => Stage::of_folder(folder, &wanted, &mounts),
+                item => Stage::of(item),
+            };
+            entry.reason.is_none() && own_stage == stage && is_approved
+        });
+        left
     }
 
     /// The driver of edits, reverts and hosts that leave. `report` gets the result of each entry that is due in this stage,
@@ -143,42 +129,51 @@ impl List {
         stage: Stage,
         mut report: impl FnMut(&Entry, Result<bool, StepError>) -> bool,
     ) {
-        for batch in self.left(undoer.wanted).chunk_by(are_lines_of_one_file) {
-            let is_due = |entry: &&Entry| {
-                let item = &entry.effect.item;
-                // Somebody may have restricted a mount to rescue its data.
-                let is_approved =
-                    !matches!(item, Item::MountFlags(_)) || self.origins.approved.contains(&item.to_string());
-                entry.reason.is_none() && self.stage_of(item, undoer.wanted) == stage && is_approved
-            };
-            let due: Vec<&Entry> = batch.iter().filter(is_due).collect();
-            let Some(&first) = due.first() else { continue };
-            let goes_on = match self.undo_together(undoer, &due, Cause::LeftDocument).await {
-                Ok(changes) => due.iter().zip(changes).all(|(entry, has_changed)| report(entry, Ok(has_changed))),
-                Err(error) => report(first, Err(error)),
-            };
-            if !goes_on {
-                return;
+        let due = self.due_in(stage, undoer.wanted);
+        let go_together = |one: &Entry, other: &Entry| {
+            are_lines_of_one_file(one, other) || is_repeatable(one) && is_repeatable(other)
+        };
+        for mut batch in due.chunk_by(go_together) {
+            while let Some(first) = batch.first() {
+                let results = self.undo_together(undoer, batch, Cause::LeftDocument).await;
+                // The other lines of a file would fail in the same way.
+                let count = results.as_ref().ok().filter(|_| is_repeatable(first)).map_or(batch.len(), Vec::len);
+                let mut goes_on = true;
+                for (entry, result) in batch.iter().zip(results.unwrap_or_else(|error| vec![Err(error)])) {
+                    goes_on &= report(entry, result);
+                }
+                if !goes_on {
+                    return;
+                }
+                batch = &batch[count..];
             }
         }
     }
 
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
     async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, cause: Cause) -> Result<bool, StepError> {
-        Ok(self.undo_together(undoer, &[entry], cause).await?.contains(&true))
+        self.undo_together(undoer, std::slice::from_ref(entry), cause).await?.pop().unwrap_or(Ok(false))
     }
 
-    /// The same for several lines of one file, which is written once for all of them, as is the list.
+    /// The same for several entries, up to the first that fails. The list is written once for all of them, as is a file
+    /// of lines.
     async fn undo_together(
         &mut self,
         undoer: &Undoer<'_>,
-        entries: &[&Entry],
+        entries: &[Entry],
         cause: Cause,
-    ) -> Result<Vec<bool>, StepError> {
+    ) -> Result<Vec<Result<bool, StepError>>, StepError> {
         let mut files = LineFiles::default();
         let mut outcomes = Vec::new();
+        let mut failure = None;
         for entry in entries {
-            outcomes.push(self.take_back(undoer, entry, cause, &mut files).await?);
+            match self.take_back(undoer, entry, cause, &mut files).await {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
         }
         if let Err(error) = files.write(undoer).await {
             if !is_read_only(&error) {
@@ -192,10 +187,12 @@ impl List {
         let decided: BTreeMap<&Item, (&Entry, Outcome)> = entries
             .iter()
             .zip(&outcomes)
-            .filter_map(|(entry, outcome)| Some((&entry.effect.item, (*entry, (*outcome)?))))
+            .filter_map(|(entry, outcome)| Some((&entry.effect.item, (entry, (*outcome)?))))
             .collect();
+        let changes = outcomes.iter().map(|outcome| Ok(outcome.is_some_and(|outcome| outcome.has_changed)));
+        let results = changes.chain(failure.map(Err)).collect();
         if decided.is_empty() {
-            return Ok(vec![false; entries.len()]);
+            return Ok(results);
         }
         self.entries.retain_mut(|known| {
             let Some((_, outcome)) = decided.get(&known.effect.item) else { return true };
@@ -212,7 +209,8 @@ impl List {
                 undoer.forget(item).await?;
             }
         }
-        Ok(outcomes.iter().map(|outcome| outcome.is_some_and(|outcome| outcome.has_changed)).collect())
+        undoer.trim_copies();
+        Ok(results)
     }
 
     /// Lines change only in `files`. `None` if the entry stays as it is.
@@ -239,6 +237,9 @@ impl List {
             Ok(Assessment::OnRequest(reason)) if cause != Cause::NamedByUser => (Some(reason), false),
             Ok(Assessment::Shared) if cause == Cause::LeftDocument => (Some(SHARED), false),
             Ok(Assessment::Stays(reason)) => (Some(reason), false),
+            Ok(_) if cause == Cause::NamedByUser && entry.effect.item.is_copy() => {
+                (copy::removal::remove(undoer, &entry.effect.item, Extent::All).await?, true)
+            }
             Ok(Assessment::Undo(_) | Assessment::OnRequest(_) | Assessment::Shared) => {
                 match undoer.undo_with(&entry.effect, files).await {
                     Err(error) if is_read_only(&error) && entry.effect.item.path().is_some() => {
@@ -278,6 +279,24 @@ fn are_lines_of_one_file(one: &Entry, other: &Entry) -> bool {
     matches!((&one.effect.item, &other.effect.item), (Item::Line { path, .. }, Item::Line { path: same, .. }) if path == same)
 }
 
+/// Whether it may be undone again after a kill, so that the list need not be stored after each such item.
+fn is_repeatable(entry: &Entry) -> bool {
+    matches!(
+        entry.effect.item,
+        Item::File(_)
+            | Item::Mode(_)
+            | Item::Owner { .. }
+            | Item::Copy { .. }
+            | Item::Link(_)
+            | Item::Folder(_)
+            | Item::Attribute { .. }
+            | Item::User(_)
+            | Item::Group(_)
+            | Item::Home(_)
+            | Item::KeysFile(_)
+    )
+}
+
 fn is_read_only(error: &StepError) -> bool {
     matches!(error, StepError::Write { source, .. } if source.kind() == std::io::ErrorKind::ReadOnlyFilesystem)
 }
@@ -315,6 +334,12 @@ impl Shared {
 }
 
 impl Worker {
+    pub(super) async fn hand_over_files(&self) -> Result<(), Stop> {
+        let run = Arc::clone(&self.run);
+        let result = self.shared.on_thread(move |shared| Ok(shared.hand_over(run.steps()))).await;
+        result.map_err(StepError::Journal).flatten().map_err(|error| self.fail_removal("list", &error))
+    }
+
     /// Each item that is undone is reported as a step. The first failure ends the stage, since a command or unit that is
     /// still there may need the files which would follow. Only access ends regardless.
     pub(super) async fn undo_removed(&self, stage: Stage) -> Result<(), Stop> {

@@ -35,8 +35,12 @@ impl Worker {
     /// A mount that was kept only until this boot has taken the document's files with it.
     fn repeat_lost_files(&self, point: &str) {
         for step in &self.document.steps {
-            let StepKind::File(file) = &step.kind else { continue };
-            let path = Path::new(&file.path);
+            let path = match &step.kind {
+                StepKind::File(file) => Path::new(&file.path),
+                StepKind::Copy(copy) if copy.covers(Path::new(point)) => &Path::new(point).join("file"),
+                StepKind::Copy(copy) => Path::new(&copy.path),
+                _ => continue,
+            };
             if path.starts_with(point)
                 && !path.exists()
                 && let Err(error) = self.shared.journal(|journal| journal.due(step.id.as_str()))

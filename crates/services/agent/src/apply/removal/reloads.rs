@@ -1,6 +1,7 @@
 //! Runs a reload once more when its files have been deleted or restored, although it has left the document with them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use muster_api::{Kept, Origins, Removal};
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 
 use super::list::{Entry, List, Transition};
 use crate::apply::journal::StepDetails;
-use crate::apply::steps::kinds::{reload, unit};
+use crate::apply::steps::kinds::{copy, reload, unit};
 use crate::apply::steps::undo::{Ledger, Undoer};
 use crate::apply::steps::{Machine, StepError, digest_of, holds};
 use crate::apply::subprocess;
@@ -78,11 +79,14 @@ impl List {
     /// Notes which of the old steps have to run when their files are undone. The entries of the transition must be there.
     pub(super) fn note_reloads(&mut self, transition: &Transition<'_>, old_origins: &Origins) {
         let new = &transition.new.steps;
+        let ids: BTreeSet<&str> = new.iter().map(|step| step.id.as_str()).collect();
+        let named =
+            |watcher: Watcher| watcher.files.into_iter().chain(watcher.trees.into_iter().map(|tree| tree.named));
         let still_watched: BTreeSet<String> =
-            new.iter().filter_map(|step| step.kind.watcher()).flat_map(|watcher| watcher.files).collect();
+            new.iter().filter_map(|step| step.kind.watcher()).flat_map(named).collect();
         let leaving = self.pending_paths(new);
         for step in transition.old {
-            let Some(Watcher { mut files, on_removal, .. }) = step.kind.watcher() else { continue };
+            let Some(Watcher { mut files, trees, on_removal, .. }) = step.kind.watcher() else { continue };
             let id = step.id.to_string();
             if transition.has_reached(step) {
                 self.reloads.have_run.insert(id.clone());
@@ -93,7 +97,7 @@ impl List {
             if step.undo.is_some() || !self.reloads.have_run.contains(&id) {
                 continue;
             }
-            if transition.new.step(&id).is_none() {
+            if !ids.contains(id.as_str()) {
                 self.list_started(transition.machine, &id, recipe.as_ref());
             }
 
@@ -102,8 +106,15 @@ impl List {
             if let Reaction::Unit { name, .. } = &reaction {
                 files.extend(unit::removal::recorded_files(transition.machine, name));
             }
-            let is_restored = |path: &String| self.origins.is_earlier && !still_watched.contains(path);
+            let is_restored = |path: &String| self.origins.is_earlier && !is_at_or_below(path, &still_watched);
             files.retain(|path| leaving.contains(path) || is_restored(path));
+            for watched in trees.iter().filter(|tree| leaving.contains(&tree.tree) || is_restored(&tree.named)) {
+                let counts_edits = is_restored(&watched.named);
+                // The removal reports a record that cannot be read.
+                files.extend(
+                    copy::departure::changing_file(transition.machine, new, watched, counts_edits).ok().flatten(),
+                );
+            }
             if let Some(cause) = reason_not_to_run(&id, &reaction, old_origins) {
                 if !files.is_empty() {
                     self.list_failure(Item::FailedReload(id.clone()), &id, cause, recipe);
@@ -117,7 +128,7 @@ impl List {
             }
             self.reloads.waiting.push(Waiting { step: id, recipe, reaction, files });
         }
-        self.reloads.have_run.retain(|id| transition.new.step(id).is_some());
+        self.reloads.have_run.retain(|id| ids.contains(id.as_str()));
         self.drop_finished();
     }
 
@@ -152,14 +163,23 @@ impl List {
             .collect()
     }
 
+    /// The trees with entries that have left, and may not be undone yet.
+    fn pending_trees(&self) -> BTreeSet<String> {
+        let items = self.entries.iter().map(|entry| &entry.effect.item);
+        items.filter(|item| item.is_copy()).filter_map(Item::path).map(str::to_owned).collect()
+    }
+
     /// The reloads that are due, each with only its changed files. Forgets the files that are as they were.
     pub(super) fn due_reloads(&mut self, undoer: &Undoer<'_>) -> Vec<Waiting> {
         let pending = self.pending_paths(undoer.wanted);
+        let trees = self.pending_trees();
         let mut due = Vec::new();
         for waiting in &mut self.reloads.waiting {
-            waiting.files.retain(|path, digest| pending.contains(path) || digest_of(undoer.machine, path) != *digest);
             let mut changed = waiting.clone();
-            changed.files.retain(|path, _| !pending.contains(path));
+            changed.files.retain(|path, digest| !pending.contains(path) && digest_of(undoer.machine, path) != *digest);
+            waiting.files.retain(|path, _| {
+                pending.contains(path) || changed.files.contains_key(path) || is_at_or_below(path, &trees)
+            });
             due.extend(Some(changed).filter(|changed| !changed.files.is_empty()));
         }
         self.drop_finished();
@@ -174,13 +194,17 @@ impl List {
         kept: &mut Vec<Kept>,
     ) -> Vec<Removal> {
         let pending = self.pending_paths(undoer.wanted);
+        let removed: BTreeSet<String> = removals.iter().filter_map(|removal| removal.path.clone()).collect();
+        let removed_trees = &self.pending_trees() & &removed;
         let changes = |(path, digest): (&String, &String)| {
             if pending.contains(path) {
-                return removals.iter().any(|removal| removal.path.as_ref() == Some(path));
+                return removed.contains(path);
             }
             let is_written =
                 |step: &Step| step.file() == Some(path) && !holds(undoer.machine, &step.kind, &StepDetails::default());
-            digest_of(undoer.machine, path) != *digest || undoer.wanted.iter().any(is_written)
+            is_at_or_below(path, &removed_trees)
+                || digest_of(undoer.machine, path) != *digest
+                || undoer.wanted.iter().any(is_written)
         };
         let due = self
             .reloads
@@ -240,8 +264,9 @@ impl List {
                 let script = format!("set -e\n{}", scripts.concat());
                 let before = reload::script_command(machine, &undoer.folder.join("shell"), &due.step, &script)?;
                 let before = subprocess::run_until(before, Instant::now() + TIMEOUT);
-                unit::removal::refresh(machine, name, due.files.keys().all(|path| reloaded.contains(path)), before)
-                    .await
+                let reloaded = reloaded.iter().cloned().collect();
+                let reloads = due.files.keys().all(|path| is_at_or_below(path, &reloaded));
+                unit::removal::refresh(machine, name, reloads, before).await
             }
         };
         if result.is_ok() || attempt == Attempt::Last {
@@ -286,7 +311,7 @@ impl List {
     /// The file now belongs to the host.
     pub(super) fn stop_watching(&mut self, path: &str) {
         for waiting in &mut self.reloads.waiting {
-            waiting.files.remove(path);
+            waiting.files.retain(|file, _| !Path::new(file).starts_with(path));
         }
         self.drop_finished();
     }
@@ -297,6 +322,10 @@ impl List {
             self.reloads.left_units.clear();
         }
     }
+}
+
+fn is_at_or_below(path: &str, folders: &BTreeSet<String>) -> bool {
+    Path::new(path).ancestors().filter_map(Path::to_str).any(|above| folders.contains(above))
 }
 
 fn reason_not_to_run(id: &str, reaction: &Reaction, origins: &Origins) -> Option<&'static str> {

@@ -1,8 +1,10 @@
 //! Accepts requests to apply a document: parses it, stops the previous document, and starts the new one.
 
+mod content;
 mod follow;
 mod lineage;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -159,7 +161,8 @@ impl Shared {
             return Ok(None);
         }
         // A document that this node would reject must not stop anything.
-        let carried = self.compare(&order.document, &order.request.origins, order.done_before.as_deref());
+        let carried =
+            self.compare(&self.machine, &order.document, &order.request.origins, order.done_before.as_deref());
         carried.map_err(|refusal| self.refuse(order.request.generation, refusal))?;
         let running = run.running();
         run.replace();
@@ -189,13 +192,12 @@ impl Shared {
             restricted = self.withheld().map_err(ApplyRefusal::Journal)?.restrict(&mut document);
         }
         let mut opened = None;
-        let compared = self.compare(&document, &request.origins, done_before.as_deref());
+        let compared = self.compare(&self.machine, &document, &request.origins, done_before.as_deref());
         let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
-        let spared = if done_before.is_some() {
-            [self.changed_files(&document, &carried), self.deleted_accounts(&document)].concat()
-        } else {
-            Vec::new()
-        };
+        let mut spared = BTreeSet::new();
+        if done_before.is_some() {
+            spared.extend([self.changed_files(&document, &carried), self.deleted_accounts(&document)].concat());
+        }
         let shared = Arc::clone(self);
         let ended = blocking(move || migrations::end_way_back(&shared.machine, &shared.state_dir)).await?;
         ended.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
@@ -220,6 +222,7 @@ impl Shared {
         }
         let mut run = Run::new(request.hash, &document, warnings, step_timeout);
         run.spared = spared;
+        run.is_return = done_before.is_some();
         run.follows_document = request.origins.recorded.is_some();
         run.offered_sources = request.offered_sources;
         let reload = request.reload;
@@ -235,7 +238,8 @@ impl Shared {
         }
         state.restricted = restricted;
         // A password is set only once, so one that is withheld must not count as done when the file gives it again.
-        for id in passwords.iter().filter(|id| document.step(id).is_none()) {
+        let ids: BTreeSet<&str> = document.steps.iter().map(|step| step.id.as_str()).collect();
+        for id in passwords.iter().filter(|id| !ids.contains(id.as_str())) {
             state.journal.due(id).map_err(ApplyRefusal::Journal)?;
         }
         if reload {
@@ -243,6 +247,11 @@ impl Shared {
             for step in document.steps.iter().filter(|step| step.purpose() == Purpose::Service) {
                 state.journal.due(step.id.as_str()).map_err(ApplyRefusal::Journal)?;
             }
+        }
+        if !run.is_return
+            && let Err(error) = self.machine.content.expect_nothing()
+        {
+            tracing::warn!(%error, "cannot note that the expected content has its document");
         }
         if let Err(error) = self.logs.keep_only(document.steps.iter().map(|step| step.id.as_str())) {
             tracing::debug!(%error, "cannot remove old logs");

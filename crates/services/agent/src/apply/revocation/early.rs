@@ -77,7 +77,7 @@ impl Shared {
     }
 
     /// The ids of the steps whose passwords have ended since the last document.
-    pub(in crate::apply) fn ended_password_steps<'a>(&self, steps: &'a [Step]) -> Vec<&'a str> {
+    pub(in crate::apply) fn ended_password_steps<'a>(&self, steps: &'a [Step]) -> std::collections::BTreeSet<&'a str> {
         let users = self.mark().unwrap_or_default().passwords;
         let has_ended = |step: &&Step| matches!(&step.kind, StepKind::Password(it) if users.contains(&it.user));
         steps.iter().filter(has_ended).map(|step| step.id.as_str()).collect()

@@ -41,7 +41,7 @@ impl Table {
     /// The file is read again only if it has changed.
     pub(super) fn load(machine: &Machine, file: &str, mode: u32) -> Result<Self, StepError> {
         let path = super::files::resolve(machine, file)?;
-        let found = machine.account_files.get(&path, || super::files::read(&path), Rows::parse)?;
+        let found = machine.account_files.get(&path, || super::files::read(&path), Rows::parse, Rows::update)?;
         Ok(Self { file: file.to_owned(), path, found, own: BTreeMap::new(), edits: Vec::new(), changed: false, mode })
     }
 
@@ -116,9 +116,10 @@ impl Table {
 
     pub(super) fn add_member(&mut self, group: &str, user: &str) {
         if self.row(group).is_some() && !self.has_member(group, user) {
-            let mut members = self.members(group);
-            members.push(user.as_bytes());
-            self.replace(group, MEMBERS, &members.join(&b','));
+            let listed = self.bytes(group, MEMBERS).unwrap_or_default();
+            let is_complete = listed.is_empty() || listed.ends_with(b",");
+            let members = [listed, if is_complete { b"" } else { b"," }, user.as_bytes()].concat();
+            self.replace(group, MEMBERS, &members);
             self.edits.push(TableEdit::Member { group: group.to_owned(), user: user.to_owned() });
         }
     }
@@ -133,11 +134,19 @@ impl Table {
     pub(super) fn name_of(&self, id: u32) -> String {
         let id = id.to_string();
         let row = if self.own.is_empty() {
-            self.found.numbers.get(id.as_bytes()).and_then(|at| self.at(*at))
+            self.found.with_number(id.as_bytes())
         } else {
             self.rows().find(|row| row.get(NUMBER).is_some_and(|number| number == id.as_bytes()))
         };
         row.map_or(id, |row| String::from_utf8_lossy(&row[0]).into_owned())
+    }
+
+    pub(super) fn has_number(&self, id: u32) -> bool {
+        if self.own.is_empty() {
+            self.found.with_number(id.to_string().as_bytes()).is_some()
+        } else {
+            self.numbers().contains(&id)
+        }
     }
 
     pub(super) fn numbers(&self) -> BTreeSet<u32> {
@@ -148,7 +157,7 @@ impl Table {
         if !self.changed {
             return Ok(());
         }
-        let text: Vec<u8> = self.rows().flat_map(|row| row.join(&b':').into_iter().chain(*b"\n")).collect();
+        let text = self.found.text_with(&self.own);
         // An existing file keeps its owner: on some systems, shadow belongs to its own group.
         let mode = fs_err::metadata(&self.path).map_or(self.mode, |found| found.mode() & 0o7777);
         write(machine, &self.path, &text, (mode, Ids::UNCHANGED))?;

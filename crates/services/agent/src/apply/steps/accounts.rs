@@ -156,7 +156,7 @@ impl Accounts {
             Some(group) => self.group_number(group)?,
             None if self.has_group(name) => self.group_number(name)?,
             None if user.user_group => {
-                let taken = self.group.numbers().contains(&number);
+                let taken = self.group.has_number(number);
                 let number = if taken { free(&self.group, user.system)? } else { number };
                 self.add_group_with(name, number);
                 number

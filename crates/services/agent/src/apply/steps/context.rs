@@ -1,9 +1,11 @@
 //! Defines the node and the resources that steps work with, and their results.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use muster_cloudinit::content::{ContentHash, Manifest};
 use muster_cloudinit::{Barred, Item, Step};
 use muster_program::{Output, Systemctl};
 use muster_sys::SEARCH_PATH;
@@ -11,6 +13,7 @@ use muster_types::NodeName;
 use muster_types::host_facts::HostFacts as _;
 use parking_lot::Mutex;
 
+use super::content::ContentStore;
 use super::directory::rows::Rows;
 use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
@@ -18,6 +21,9 @@ use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
 use crate::apply::subprocess::StepLog;
 use crate::resources::facts::HostFiles;
+
+/// The folder of the store of content, in that of the applier.
+const CONTENT: &str = "content";
 
 /// The node, or in tests a folder in its place.
 #[derive(Debug, Clone)]
@@ -30,6 +36,13 @@ pub(crate) struct Machine {
     pub(super) last_order: Arc<Mutex<Option<usize>>>,
     /// No step gives these accounts and keys access.
     pub(in crate::apply) barred: Arc<Mutex<Barred>>,
+    /// Whether it is an existing host even if it has no claim yet.
+    pub(in crate::apply) is_unclaimed_host: bool,
+    pub(in crate::apply) content: Arc<ContentStore>,
+    /// Those that have come with a preview, which stores nothing.
+    pub(in crate::apply) sent_manifests: Arc<BTreeMap<ContentHash, Arc<Manifest>>>,
+    /// In a preview, the records of copies as the handover would leave them: JSON, by their keys.
+    pub(super) planned_records: Arc<BTreeMap<String, Vec<u8>>>,
     /// Of the step that is running.
     warnings: Arc<Mutex<Vec<String>>>,
     /// Units for which systemd is not asked again.
@@ -39,20 +52,34 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new(root: PathBuf, node: NodeName) -> Self {
         Self {
+            content: Arc::new(ContentStore::new(root.join("var/lib/muster/apply").join(CONTENT))),
+            sent_manifests: Arc::default(),
+            planned_records: Arc::default(),
             root,
             node,
             answers: Arc::default(),
             account_files: Arc::default(),
             last_order: Arc::default(),
             barred: Arc::default(),
+            is_unclaimed_host: false,
             warnings: Arc::default(),
             known_units: Arc::default(),
         }
     }
 
+    /// `folder` is that of the applier.
+    pub(in crate::apply) fn with_content_in(self, folder: &Path) -> Self {
+        Self { content: Arc::new(ContentStore::new(folder.join(CONTENT))), ..self }
+    }
+
     /// The same machine, which asks directories again.
     pub(in crate::apply) fn without_cache(&self) -> Self {
-        Self { barred: Arc::clone(&self.barred), ..Self::new(self.root.clone(), self.node.clone()) }
+        Self {
+            barred: Arc::clone(&self.barred),
+            content: Arc::clone(&self.content),
+            is_unclaimed_host: self.is_unclaimed_host,
+            ..Self::new(self.root.clone(), self.node.clone())
+        }
     }
 
     pub(crate) fn directory(&self) -> Directory<'_> {
@@ -113,6 +140,7 @@ impl Machine {
 }
 
 /// The resources for running a step.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the run")]
 pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) machine: &'a Machine,
     pub(in crate::apply) step: &'a Step,
@@ -129,6 +157,10 @@ pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) left_over: bool,
     /// Whether a mount may cover files: a boot restores the mounts, and a new machine has only the files of its image.
     pub(in crate::apply) may_hide_files: bool,
+    /// Whether files that others have changed stay as they are, as in a revert or a boot.
+    pub(in crate::apply) spares_edits: bool,
+    /// A copy calls it with the paths that it is about to change, which makes their watchers due.
+    pub(in crate::apply) before_change: &'a (dyn Fn(&[PathBuf]) -> io::Result<()> + Sync),
     /// Whether the plan allows the step to remove this item.
     pub(in crate::apply) is_approved: &'a (dyn Fn(&Item) -> bool + Sync),
     /// Records which process executes the step.

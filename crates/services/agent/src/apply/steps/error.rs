@@ -89,6 +89,10 @@ pub(crate) enum StepError {
     NoCommit { name: String },
     #[error("the download does not fit on the disk of {}, which keeps a reserve", folder.display())]
     NoRoom { folder: PathBuf },
+    #[error("the files do not fit on the disk of {}, which keeps a reserve", folder.display())]
+    NoRoomForCopy { folder: PathBuf },
+    #[error("the node lacks the content for {}, or its copy of it was damaged", path.display())]
+    LostContent { path: PathBuf },
     #[error("the download is not unpacked")]
     Unpacking,
     #[error("the archive points outside its folder: {} is a link to {}", name.display(), target.display())]
@@ -241,6 +245,10 @@ impl StepError {
             Self::NoRoom { .. } => {
                 "make room there: the node needs it for the download in /var/lib/muster, and again for the installed files"
             }
+            Self::NoRoomForCopy { .. } => {
+                "make room there: the node needs it for the files, and in /var/lib for backups of those that they replace"
+            }
+            Self::LostContent { .. } => "run `muster up`, which sends it again",
             Self::Locked => "check which program holds /etc/.pwd.lock, then try again",
             _ => "",
         }

@@ -1,15 +1,17 @@
 //! Writes complete files, and checks whether they are unchanged.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use muster_cloudinit::{FileStep, Followed, Owner};
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
@@ -30,8 +32,15 @@ const TEMPORARY_NAME_CHARACTERS: usize = 48;
 const SCRAP_ENTRIES_MAX: usize = 10_000;
 /// A newer temporary file may belong to another node that shares the folder.
 const SCRAP_AGE_MIN: Duration = Duration::from_mins(1);
+/// A folder with more entries is listed only once within `SCRAP_AGE_MIN`, and not for each of its files.
+const SMALL_FOLDER_ENTRIES_MAX: usize = 100;
+/// All temporary files have this in their names.
+const TEMPORARY_MARK: &str = ".muster-new-";
 /// The kernel's limit for the value of an extended attribute, and for the list of their names.
 const XATTR_BYTES_MAX: usize = 64 << 10;
+
+/// The temporary files in large folders, with the time at which each folder was listed.
+static SCRAPS: Mutex<BTreeMap<PathBuf, (Instant, Vec<OsString>)>> = Mutex::new(BTreeMap::new());
 
 /// The ids of a file's owner; `None` leaves one unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -250,7 +259,7 @@ pub(super) fn copy(from: &SafePath, to: &SafePath) -> Result<(), StepError> {
     copied.map_err(StepError::write(to.path()))
 }
 
-fn copy_extended_attributes(from: &File, to: &File) -> io::Result<()> {
+pub(super) fn copy_extended_attributes(from: &File, to: &File) -> io::Result<()> {
     let (mut names, mut value) = (vec![0u8; XATTR_BYTES_MAX], vec![0u8; XATTR_BYTES_MAX]);
     let length = match flistxattr(from, &mut names[..]) {
         Err(Errno::NOTSUP) => return Ok(()),
@@ -294,20 +303,18 @@ fn replace_with(spot: &SafePath, create: impl FnOnce(&OsStr) -> io::Result<()>) 
 /// Prefix of temporary files; the rest of the name is random, so that nobody can create the file first.
 fn temporary_prefix(name: &OsStr) -> String {
     let name: String = name.to_string_lossy().chars().take(TEMPORARY_NAME_CHARACTERS).collect();
-    format!(".{name}.muster-new-")
+    format!(".{name}{TEMPORARY_MARK}")
 }
 
 /// Removes temporary files that a crash has left behind.
 pub(super) fn remove_temporary_files(spot: &SafePath, age_min: Duration) {
     let prefix = temporary_prefix(&spot.name);
-    let Ok(entries) = fs_err::read_dir(spot.folder.inside(OsStr::new(""))) else { return };
-    for entry in entries.take(SCRAP_ENTRIES_MAX).flatten() {
-        let name = entry.file_name();
+    for name in temporary_files_beside(spot) {
         let is_in_use = |found: Metadata| {
             found.is_file() && found.modified().is_ok_and(|time| time.elapsed().unwrap_or_default() < age_min)
         };
         if name.as_encoded_bytes().starts_with(prefix.as_bytes())
-            && !entry.metadata().is_ok_and(is_in_use)
+            && spot.folder.inside(&name).symlink_metadata().is_ok_and(|found| !is_in_use(found))
             && let Err(error) = spot.folder.remove(&name)
         {
             tracing::debug!(%error, ?name, "cannot remove a leftover temporary file");
@@ -315,8 +322,26 @@ pub(super) fn remove_temporary_files(spot: &SafePath, age_min: Duration) {
     }
 }
 
+fn temporary_files_beside(spot: &SafePath) -> Vec<OsString> {
+    let folder = spot.path().with_file_name("");
+    let is_recent = |listed: &Instant| listed.elapsed() < SCRAP_AGE_MIN;
+    if let Some((_, names)) = SCRAPS.lock().get(&folder).filter(|(listed, _)| is_recent(listed)) {
+        return names.clone();
+    }
+    let entries = fs_err::read_dir(spot.folder.inside(OsStr::new(""))).into_iter().flatten();
+    let mut names: Vec<OsString> = entries.take(SCRAP_ENTRIES_MAX).flatten().map(|entry| entry.file_name()).collect();
+    let is_large = names.len() > SMALL_FOLDER_ENTRIES_MAX;
+    names.retain(|name| name.to_string_lossy().contains(TEMPORARY_MARK));
+    if is_large {
+        let mut known = SCRAPS.lock();
+        known.retain(|_, (listed, _)| is_recent(listed));
+        known.insert(folder, (Instant::now(), names.clone()));
+    }
+    names
+}
+
 /// Whether a file may be overwritten in place. Not if the disk is full, because the old content would be lost.
-fn may_be_written_in_place(error: &io::Error) -> bool {
+pub(super) fn may_be_written_in_place(error: &io::Error) -> bool {
     use io::ErrorKind::{CrossesDevices, InvalidInput, NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
     matches!(
         error.kind(),
@@ -339,8 +364,15 @@ pub(super) fn make_folders(machine: &Machine, path: &Path, ids: Ids) -> Result<(
 
 /// The digest of a file of the node; empty if it is missing or cannot be read.
 pub(in crate::apply) fn digest_of(machine: &Machine, path: &str) -> String {
-    let content = resolve(machine, path).and_then(|path| read(&path));
-    // A link may lead to a folder, to a large file, or nowhere.
+    let content = match resolve(machine, path).and_then(|path| read(&path)) {
+        // Its size and time stand for a large file, which would be read in each run otherwise.
+        Err(StepError::Large { path, .. }) => {
+            let described = |found: Metadata| format!("{} {} {}", found.len(), found.mtime(), found.mtime_nsec());
+            Ok(path.metadata().ok().map(|found| described(found).into_bytes()))
+        }
+        content => content,
+    };
+    // A link may lead to a folder, or nowhere.
     let target = || Some(fs_err::read_link(machine.inside(path)).ok()?.into_os_string().into_encoded_bytes());
     content.ok().flatten().or_else(target).map(|content| digest(&content)).unwrap_or_default()
 }

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use muster_api::OwnerLogin;
-use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of};
+use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of, managed_grants};
 
 use super::account_files::is_usable;
 use super::accounts::{
@@ -62,11 +62,11 @@ impl Grants<'_> {
         Ok(self.read()?.into_iter().filter(|grant| grant.kind == GrantKind::Keys).map(|grant| grant.user).collect())
     }
 
-    /// What `revoke_others` would end.
+    /// What `revoke_others` would end, in sorted order.
     pub(in crate::apply) fn ending(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
-        let given = grants(steps);
+        let (given, managed) = (grants(steps), managed_grants(steps));
         let mut ending = Vec::from_iter(self.read()?);
-        ending.retain(|grant| !given.contains(grant) && !grant.is_managed_by(steps));
+        ending.retain(|grant| !given.contains(grant) && !managed.contains(grant));
         if ending.iter().any(|grant| grant.kind == GrantKind::Account) {
             let accounts = Accounts::load(self.machine)?;
             ending.retain(|grant| grant.kind != GrantKind::Account || is_local_person(&accounts, &grant.user));
@@ -88,7 +88,7 @@ impl Grants<'_> {
         for grant in known.iter().cloned() {
             if spared.contains(&grant.user) {
                 kept.insert(grant);
-            } else if !ending.contains(&grant) {
+            } else if ending.binary_search(&grant).is_err() {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
             } else if let Err(error) = revocation.revoke(&grant).await {
@@ -203,9 +203,8 @@ pub(crate) fn given_by(machine: &Machine, steps: &[Step]) -> BTreeSet<Grant> {
             && accounts.as_ref().is_ok_and(|accounts| accounts.passwd.row(name).is_some())
     };
     let mut given = grants(steps);
-    given.retain(|Grant { user, kind }| {
-        *kind != GrantKind::Account || !is_foreign(user) || claimed_accounts(steps).any(|name| name == user)
-    });
+    let claimed: BTreeSet<&String> = claimed_accounts(steps).collect();
+    given.retain(|Grant { user, kind }| *kind != GrantKind::Account || !is_foreign(user) || claimed.contains(user));
     given
 }
 
@@ -236,7 +235,8 @@ impl Revocation<'_> {
         match kind {
             GrantKind::Keys => {
                 revoke_keys(machine, user).await?;
-                let expires = self.ending.contains(&Grant { user: user.clone(), kind: GrantKind::Account });
+                let expires =
+                    self.ending.binary_search(&Grant { user: user.clone(), kind: GrantKind::Account }).is_ok();
                 if expires { Ok(()) } else { users::warn_of_other_keys(machine, user) }
             }
             GrantKind::Sudo if files::read(&users::sudo_file(machine, user))?.is_none() => Ok(()),

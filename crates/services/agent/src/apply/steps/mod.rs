@@ -3,9 +3,11 @@
 mod account_files;
 mod accounts;
 pub(crate) mod blocks;
+pub(super) mod content;
 mod context;
 pub(super) mod data;
 mod declared;
+mod dependents;
 mod directory;
 mod error;
 pub(crate) mod files;
@@ -28,6 +30,7 @@ use muster_cloudinit::{Item, Step, StepKind};
 pub(crate) use context::Machine;
 pub(super) use context::{Applied, Context};
 pub(crate) use declared::Declared;
+pub(super) use dependents::Dependents;
 pub(super) use directory::look_up_accounts;
 pub(crate) use error::StepError;
 pub(super) use files::digest_of;
@@ -77,14 +80,6 @@ pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> b
     observe(machine, kind, Some(memo)).is_ok_and(|differences| differences.is_empty())
 }
 
-/// Whether a step that is about to run makes a later one run again, although that one would see no reason.
-pub(super) fn makes_due(machine: &Machine, first: &Step, later: &Step) -> bool {
-    if let (StepKind::User(user), StepKind::Password(password)) = (&first.kind, &later.kind) {
-        return user.name == password.user && matches!(machine.directory().user(&user.name), Ok(None));
-    }
-    later.watches(first)
-}
-
 /// Whether a reboot has removed the result of a step. Files that survive reboots are not checked, because a command may
 /// have changed them since.
 pub(super) fn lost_by_reboot(machine: &Machine, step: &Step, memo: &StepDetails) -> bool {
@@ -94,6 +89,10 @@ pub(super) fn lost_by_reboot(machine: &Machine, step: &Step, memo: &StepDetails)
         | Item::Folder(path)
         | Item::Link(path)
         | Item::Line { path, .. } => kinds::file::is_made_at_boot(machine, path),
+        Item::Copy { path, is_tree } => {
+            let file = if *is_tree { format!("{path}/file") } else { path.clone() };
+            kinds::file::is_made_at_boot(machine, &file) || kinds::copy::upkeep::has_emptied_file(machine, item)
+        }
         Item::UnitState(unit) => kinds::unit::is_held(machine, unit),
         item => matches!(item, Item::Mount(_) | Item::Hostname { .. } | Item::HostsEntry),
     };

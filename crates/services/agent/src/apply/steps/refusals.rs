@@ -14,7 +14,7 @@ const DATABASES: [&str; 4] = ["/etc/fstab", "/etc/group", "/etc/nsswitch.conf", 
 pub(in crate::apply) fn refusal(obstacles: Vec<StepError>, step: &Step, before: &[&Step]) -> Option<StepError> {
     obstacles
         .into_iter()
-        .find(|error| is_lasting(error) && !before.iter().any(|before| may_remove(before, step, error)))
+        .find(|error| is_lasting(error) && !before.iter().rev().any(|before| may_remove(before, step, error)))
 }
 
 /// A check that has no answer says nothing about the step.
@@ -42,9 +42,14 @@ fn may_remove(before: &Step, step: &Step, error: &StepError) -> bool {
         (_, StepError::OtherSource { path }) => before.file() == Some(path),
         (StepKind::File(file), StepError::Zone { zone }) => file.path.ends_with(zone),
         (StepKind::File(file), _) => DATABASES.contains(&file.path.as_str()),
-        (StepKind::Mount(mount), _) => {
-            matches!(&step.kind, StepKind::File(file) if Path::new(&file.path).starts_with(&mount.point))
-        }
+        (StepKind::Copy(copy), StepError::Zone { .. }) => copy.path.contains("zoneinfo"),
+        (StepKind::Mount(mount), _) => match &step.kind {
+            StepKind::File(file) => Path::new(&file.path).starts_with(&mount.point),
+            StepKind::Copy(copy) => {
+                Path::new(&copy.path).starts_with(&mount.point) || copy.covers(Path::new(&mount.point))
+            }
+            _ => false,
+        },
         (StepKind::User(new), StepError::NoUser { user }) => new.name == *user,
         (StepKind::User(new), StepError::NoGroup { group }) => {
             new.groups.iter().chain(&new.primary_group).chain([&new.name]).any(|name| name == group)

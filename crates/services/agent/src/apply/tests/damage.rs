@@ -108,11 +108,11 @@ impl Agent {
         folders.iter().try_for_each(fs_err::remove_dir_all).unwrap();
     }
 
-    async fn order(&self, order: TrialOrder) -> TrialStage {
+    pub(super) async fn order(&self, order: TrialOrder) -> TrialStage {
         self.applier.order_trial(TrialRequest { generation: Generation(1), order }).await.unwrap()
     }
 
-    async fn begin_trial(&self) {
+    pub(super) async fn begin_trial(&self) {
         let terms = TrialTerms {
             confirm_within_ms: 600_000,
             continues: true,
@@ -124,7 +124,7 @@ impl Agent {
         assert_eq!(self.order(TrialOrder::Begin(Box::new(terms))).await, TrialStage::Open);
     }
 
-    async fn revert(&self) -> TrialStage {
+    pub(super) async fn revert(&self) -> TrialStage {
         until(async || self.order(TrialOrder::Revert).await != TrialStage::Reverting).await;
         self.order(TrialOrder::Extend).await
     }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod contract;
+mod copies;
 mod crash;
 mod damage;
 mod day_two;

@@ -9,7 +9,11 @@ use crate::apply::ApplyRefusal;
 impl Agent {
     pub(super) async fn preview(&self, document: &str) -> Result<Preview, ApplyRefusal> {
         self.applier
-            .preview(PreviewRequest { document: Redacted::new(document.to_owned()), origins: Origins::default() })
+            .preview(PreviewRequest {
+                document: Redacted::new(document.to_owned()),
+                origins: Origins::default(),
+                manifests: [].into(),
+            })
             .await
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{ApplyRequest, ConfigPhase, TrialOrder, TrialRequest, TrialStage, TrialTerms};
+use muster_cloudinit::{Step, parse_document};
 
 use super::removal::List;
 use super::request::blocking;
@@ -40,7 +41,10 @@ impl Applier {
                 trial.enter(TrialStage::Confirmed).map_err(ApplyRefusal::Journal)?;
             }
             (TrialOrder::Revert, TrialStage::Open | TrialStage::Confirmed) => trial.enter_anyway(TrialStage::Reverting),
-            (TrialOrder::Close, stage) if stage != TrialStage::Open => trial.close().map_err(ApplyRefusal::Journal)?,
+            (TrialOrder::Close, stage) if stage != TrialStage::Open => {
+                trial.close().map_err(ApplyRefusal::Journal)?;
+                shared.tidy_content().await;
+            }
             (TrialOrder::Restrict, _) => shared.apply_restricted(ANSWER_WAIT).await?,
             (TrialOrder::Confirm | TrialOrder::Revert | TrialOrder::Close, _) => {}
         }
@@ -132,10 +136,20 @@ impl Shared {
                 terms.checks.extend(earlier.terms.checks);
                 earlier.former
             }
-            (None, Some(current)) => current,
+            (None, Some(current)) => {
+                self.complete_content();
+                current
+            }
             (None, None) => return self.trial.close(),
         };
         self.trial.begin(&Trial { terms, former })
+    }
+
+    /// The steps of the document to which the node could return.
+    pub(super) fn former_steps(&self) -> io::Result<Vec<Step>> {
+        let Some(trial) = self.trial.read()? else { return Ok(Vec::new()) };
+        let former = parse_document(&trial.former.request.document);
+        former.map(|former| former.steps).map_err(|_| io::Error::other("the former configuration cannot be parsed"))
     }
 
     /// The current configuration, unless it has failed, is unfinished, or has lost its document.

@@ -1,5 +1,6 @@
 //! Returns the node to the configuration that it had before a trial.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::apply::journal::Done;
 use crate::apply::progress::Run;
 use crate::apply::removal::List;
 use crate::apply::steps::holds;
+use crate::apply::steps::kinds::copy;
 use crate::apply::subprocess::run_briefly;
 use crate::apply::{ApplyRefusal, Shared};
 use crate::node::records::remove;
@@ -114,17 +116,19 @@ impl Shared {
     pub(in crate::apply) fn changed_files(&self, former: &CloudConfig, carried: &[Done]) -> Vec<StepId> {
         let run = self.lock().run.clone();
         let tried = run.as_ref().map(|run| run.steps()).unwrap_or_default();
-        let is_changed = |step: &&Step| {
-            let StepKind::File(file) = &step.kind else { return false };
-            let Some(done) = carried.iter().find(|done| done.hash == step.hash.as_str()) else { return false };
-            let is_edit = |other: &Step| {
-                matches!(&other.kind, StepKind::File(it) if it.path == file.path)
-                    && former.steps.iter().all(|known| known.hash != other.hash)
-            };
-            !file.append
-                && !tried.iter().any(is_edit)
-                && self.machine.inside(&file.path).exists()
-                && !holds(&self.machine, &step.kind, &done.memo)
+        let carried: BTreeMap<&str, &Done> = carried.iter().rev().map(|done| (done.hash.as_str(), done)).collect();
+        let hashes: BTreeSet<_> = former.steps.iter().map(|step| &step.hash).collect();
+        let edits = tried.iter().filter(|step| matches!(step.kind, StepKind::File(_)) && !hashes.contains(&step.hash));
+        let edited: BTreeSet<&String> = edits.filter_map(Step::file).collect();
+        let is_changed = |step: &&Step| match (&step.kind, carried.get(step.hash.as_str())) {
+            (StepKind::Copy(copied), _) => copy::upkeep::has_edits(&self.machine, copied),
+            (StepKind::File(file), Some(done)) => {
+                !file.append
+                    && !edited.contains(&file.path)
+                    && self.machine.inside(&file.path).exists()
+                    && !holds(&self.machine, &step.kind, &done.memo)
+            }
+            _ => false,
         };
         former.steps.iter().filter(is_changed).map(|step| step.id.clone()).collect()
     }
@@ -133,10 +137,9 @@ impl Shared {
     pub(in crate::apply) fn deleted_accounts(&self, former: &CloudConfig) -> Vec<StepId> {
         let run = self.lock().run.clone();
         let tried = run.as_ref().map(|run| run.steps()).unwrap_or_default();
-        let is_deleted = |name: &String| {
-            tried.iter().all(|step| account_of(step) != Some(name))
-                && matches!(self.machine.directory().user(name), Ok(None))
-        };
+        let wanted: BTreeSet<&String> = tried.iter().filter_map(account_of).collect();
+        let is_deleted =
+            |name: &String| !wanted.contains(name) && matches!(self.machine.directory().user(name), Ok(None));
         former
             .steps
             .iter()

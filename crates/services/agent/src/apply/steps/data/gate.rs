@@ -138,6 +138,8 @@ impl Worker {
             interrupted: false,
             left_over: false,
             may_hide_files: false,
+            spares_edits: false,
+            before_change: &|_| Ok(()),
             is_approved: &|_| false,
             running: &mut |_| Ok(()),
             note: &mut |_| Ok(()),

@@ -31,14 +31,16 @@ struct Stamp {
 }
 
 impl<T> FileCache<T> {
-    /// `read` returns `None` for a file that does not exist.
+    /// `read` returns `None` for a file that does not exist. `update` gets the former value with the former and the new
+    /// content. It returns false if the file has to be parsed anew.
     pub(in crate::apply::steps) fn get<E>(
         &self,
         path: &Path,
         read: impl FnOnce() -> Result<Option<Vec<u8>>, E>,
         parse: impl FnOnce(Option<&[u8]>) -> T,
+        update: impl FnOnce(&mut T, &[u8], &[u8]) -> bool,
     ) -> Result<Arc<T>, E> {
-        self.get_at(SystemTime::now(), path, read, parse)
+        self.get_at(SystemTime::now(), path, read, parse, update)
     }
 
     fn get_at<E>(
@@ -47,6 +49,7 @@ impl<T> FileCache<T> {
         path: &Path,
         read: impl FnOnce() -> Result<Option<Vec<u8>>, E>,
         parse: impl FnOnce(Option<&[u8]>) -> T,
+        update: impl FnOnce(&mut T, &[u8], &[u8]) -> bool,
     ) -> Result<Arc<T>, E> {
         let stamp = Stamp::of(path).filter(|stamp| stamp.changed + STAMP_RESOLUTION < now);
         if let Some(known) = self.0.lock().get(path).filter(|known| stamp.is_some() && known.stamp == stamp) {
@@ -54,7 +57,13 @@ impl<T> FileCache<T> {
         }
 
         let content = read()?;
-        let known = self.0.lock().remove(path).filter(|known| known.content == content);
+        let mut known = self.0.lock().remove(path);
+        let is_current = |known: &mut Cached<T>| match (Arc::get_mut(&mut known.value), &known.content, &content) {
+            (_, former, _) if *former == content => true,
+            (Some(value), Some(former), Some(new)) => update(value, former, new),
+            _ => false,
+        };
+        let known = known.take_if(is_current);
         let value = known.map_or_else(|| Arc::new(parse(content.as_deref())), |known| known.value);
         self.0.lock().insert(path.to_owned(), Cached { stamp, content, value: Arc::clone(&value) });
         Ok(value)
@@ -107,7 +116,7 @@ mod tests {
                 parses.set(parses.get() + 1);
                 String::from_utf8_lossy(content.unwrap_or(b"none")).into_owned()
             };
-            (cache.get_at(now, &path, read, parse).unwrap().to_string(), reads.get(), parses.get())
+            (cache.get_at(now, &path, read, parse, |_, _, _| false).unwrap().to_string(), reads.get(), parses.get())
         };
         let (start, later) = (SystemTime::now(), SystemTime::now() + Duration::from_hours(1));
 

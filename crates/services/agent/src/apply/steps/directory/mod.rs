@@ -15,6 +15,7 @@ use muster_sys::accounts::{Database, Group, LocalEntries, User};
 use parking_lot::Mutex;
 
 pub(super) use file_cache::FileCache;
+use rows::{LineChange, changed_lines};
 
 use super::StepError;
 use super::context::Machine;
@@ -44,7 +45,12 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn user(self, name: &str) -> Result<Option<User>, StepError> {
-        let local = local_entries(&self.answers.local_users, &self.root.join("etc/passwd"), LocalEntries::users);
+        let local = local_entries(
+            &self.answers.local_users,
+            &self.root.join("etc/passwd"),
+            LocalEntries::users,
+            LocalEntries::update_users,
+        );
         match local.map(|users| users.find(name).cloned()) {
             Ok(Some(user)) => Ok(Some(user)),
             absent => cached(&self.answers.users, name, || absent.and_then(|_| self.database.directory_user(name))),
@@ -81,7 +87,12 @@ impl<'a> Directory<'a> {
     }
 
     fn local_groups(self) -> io::Result<Arc<LocalEntries<Group>>> {
-        local_entries(&self.answers.local_groups, &self.root.join("etc/group"), LocalEntries::groups)
+        local_entries(
+            &self.answers.local_groups,
+            &self.root.join("etc/group"),
+            LocalEntries::groups,
+            LocalEntries::update_groups,
+        )
     }
 
     /// The id for a name, or for a number, which needs no entry. The same holds for `gid`.
@@ -125,12 +136,23 @@ impl<'a> Directory<'a> {
     }
 }
 
-fn local_entries<T>(cache: &FileCache<T>, path: &Path, parse: fn(&str) -> T) -> io::Result<Arc<T>> {
+fn local_entries<T>(
+    cache: &FileCache<T>,
+    path: &Path,
+    parse: fn(&str) -> T,
+    update: fn(&mut T, &str, &str) -> bool,
+) -> io::Result<Arc<T>> {
     let read = || match fs_err::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         content => content.map(Some),
     };
-    cache.get(path, read, |content| parse(&String::from_utf8_lossy(content.unwrap_or_default())))
+    let update = |entries: &mut T, former: &[u8], new: &[u8]| {
+        let change = |(former, new): &LineChange<'_>| {
+            update(entries, &String::from_utf8_lossy(former), &String::from_utf8_lossy(new))
+        };
+        changed_lines(former, new).is_some_and(|changes| changes.iter().all(change))
+    };
+    cache.get(path, read, |content| parse(&String::from_utf8_lossy(content.unwrap_or_default())), update)
 }
 
 fn cached<T: Clone>(

@@ -3,6 +3,7 @@
 
 mod absent;
 mod command;
+pub(in crate::apply) mod copy;
 pub(in crate::apply) mod ensure;
 #[cfg(has_example_kind)]
 mod example;
@@ -94,6 +95,7 @@ kinds! {
     Upgrade(declared::software::packages::Upgrade),
     FinalMessage(declared::system::final_message::FinalMessage),
     PowerState(declared::system::power_state::PowerState),
+    Copy(declared::copy::Copied),
     Repository(declared::software::repository::Repository),
     Archive(declared::software::archive::Archive),
     Pip(declared::software::pip::Pip),

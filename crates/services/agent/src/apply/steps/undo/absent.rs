@@ -54,7 +54,9 @@ impl Ledger<'_> {
         if metadata.is_file()
             && let Some((file, found)) = self.file(path)?.zip(Found::at(path)?)
         {
-            copies::keep(copies, path, &found.content).map_err(StepError::write(copies))?;
+            copies::keep(copies, path, &found.content)
+                .and_then(|()| copies::trim(copies))
+                .map_err(StepError::write(copies))?;
             if self.undo_file(&file, false)?.is_none() {
                 self.remove(&Change::File(Box::new(file)))?;
             }

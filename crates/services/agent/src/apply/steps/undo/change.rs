@@ -13,6 +13,8 @@ const WRITTEN_MAX: usize = 8;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
     File(Box<FileChange>),
+    /// Its entries have a record of their kind.
+    Copy(CopyChange),
     /// It was created.
     Folder(PathBuf),
     /// The file or link was declared absent, and has a backup.
@@ -106,6 +108,16 @@ pub(crate) struct FileChange {
     pub(crate) access: [Option<Setting<u32>>; 3],
 }
 
+/// The place of a copied file or tree. Below another mount or link, the same path is another copy.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CopyChange {
+    pub(crate) path: PathBuf,
+    pub(crate) is_tree: bool,
+    /// The tree itself, or the folder of the file, without links.
+    pub(crate) folder: PathBuf,
+    pub(crate) mount_point: PathBuf,
+}
+
 /// Appended content.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Addition {
@@ -155,6 +167,7 @@ impl Change {
     pub(super) fn key(&self) -> String {
         match self {
             Self::File(file) => file.key(),
+            Self::Copy(copy) => copy.key(),
             Self::Folder(path) => format!("folder {}", path.display()),
             Self::UnitOfHost(name) => format!("unit of host {name}"),
             Self::Deleted(path) => format!("deleted {}", path.display()),
@@ -175,6 +188,7 @@ impl Change {
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
             Self::File(file) => Some(&file.path),
+            Self::Copy(copy) => Some(&copy.path),
             Self::Folder(path) | Self::Deleted(path) => Some(path),
             _ => None,
         }
@@ -184,6 +198,13 @@ impl Change {
 impl FileChange {
     pub(crate) fn key(&self) -> String {
         format!("file {}\0{}", self.path.display(), self.mount_point.display())
+    }
+}
+
+impl CopyChange {
+    pub(crate) fn key(&self) -> String {
+        let [path, folder, point] = [&self.path, &self.folder, &self.mount_point].map(|path| path.display());
+        format!("{} {path}\0{folder}\0{point}", if self.is_tree { "tree" } else { "copy" })
     }
 }
 

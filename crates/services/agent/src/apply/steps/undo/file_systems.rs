@@ -78,6 +78,13 @@ impl FileSystems {
             || self.is_exported(path)
     }
 
+    /// Whether other hosts may see any part of this folder.
+    pub(super) fn has_shared_part(&self, folder: &Path) -> bool {
+        let points =
+            self.mounts.iter().map(|mount| mount.point.as_path()).chain(self.exports.iter().map(PathBuf::as_path));
+        points.filter(|point| point.starts_with(folder)).chain([folder]).any(|part| self.is_shared(&part.join("file")))
+    }
+
     /// Compares inodes, because NFS servers often export bind mounts of their folders.
     fn is_exported(&self, path: &Path) -> bool {
         let path = without_links(path);

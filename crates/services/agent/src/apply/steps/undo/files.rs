@@ -19,7 +19,7 @@ use crate::apply::steps::kinds::software::packages::configuration::is_shipped;
 use crate::apply::steps::safe_path::SafePath;
 
 /// A larger file of an existing host is not changed.
-pub(super) const FILE_BYTES_MAX: u64 = 256 << 20;
+pub(in crate::apply) const FILE_BYTES_MAX: u64 = 256 << 20;
 /// Removed with the agent.
 const OWN_FOLDERS: [&str; 2] = ["/var/lib/muster", "/usr/local/lib/muster"];
 const KERNEL_FOLDERS: [&str; 2] = ["/proc", "/sys"];

@@ -57,11 +57,10 @@ impl Ledger<'_> {
     pub(crate) fn id_above_deleted(&self) -> Result<Option<u32>, StepError> {
         let Some([uid, gid]) = self.highest_ids()? else { return Ok(None) };
         let accounts = Accounts::load(self.machine)?;
-        let users = accounts.passwd.numbers();
-        if users.contains(&uid) {
+        if accounts.passwd.has_number(uid) {
             return Ok(None);
         }
-        let taken = users.into_iter().chain(accounts.group.numbers()).chain([uid, gid]);
+        let taken = accounts.passwd.numbers().into_iter().chain(accounts.group.numbers()).chain([uid, gid]);
         Ok(taken.filter(|id| NUMBERS.contains(id)).max().map(|highest| highest + 1))
     }
 }

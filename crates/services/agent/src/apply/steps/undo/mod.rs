@@ -3,6 +3,7 @@
 mod absent;
 mod accounts;
 pub(crate) mod change;
+mod copied;
 mod file_systems;
 mod file_user;
 pub(crate) mod files;
@@ -23,6 +24,7 @@ mod units;
 pub(in crate::apply) use absent::is_present;
 pub(in crate::apply) use change::Account;
 pub(in crate::apply) use change::digest;
+pub(in crate::apply) use copied::SharedFolders;
 pub(super) use file_user::FileUser;
 pub(super) use files::undo_folder;
 pub(super) use files::{Edit, has_entries};

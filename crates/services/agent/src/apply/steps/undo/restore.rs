@@ -10,6 +10,7 @@ use super::files::{undo_folder, undo_link};
 use super::ledger::Ledger;
 use super::system::{run, systemctl};
 use crate::apply::steps::context::Machine;
+use crate::apply::steps::kinds::copy;
 use crate::apply::steps::{StepError, accounts};
 
 /// What happens to changes on file systems that other hosts may see.
@@ -43,7 +44,14 @@ pub struct Remaining {
 /// Whether the host has changed files that other hosts may see.
 pub(in crate::apply) fn has_shared_files(machine: &Machine) -> Result<bool, StepError> {
     let systems = FileSystems::read(machine);
-    Ok(Ledger::on(machine).all()?.iter().filter_map(Change::path).any(|path| systems.is_shared(path)))
+    Ok(Ledger::on(machine).all()?.iter().any(|change| is_shared(&systems, change)))
+}
+
+fn is_shared(systems: &FileSystems, change: &Change) -> bool {
+    match change {
+        Change::Copy(copy) if copy.is_tree => systems.has_shared_part(&copy.folder),
+        change => change.path().is_some_and(|path| systems.is_shared(path)),
+    }
 }
 
 /// `None` if there are shared files, and `shared` leaves them undecided.
@@ -51,18 +59,17 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
     let mut restored = Restored::default();
     let Some(ledger) = Ledger::of(machine) else { return Ok(Some(restored)) };
     let (changes, systems) = (ledger.all()?, FileSystems::read(machine));
-    let is_shared = |change: &Change| change.path().is_some_and(|path| systems.is_shared(path));
     if shared == SharedFiles::Undecided && has_shared_files(machine)? {
         return Ok(None);
     }
     for change in &changes {
-        let sharing = is_shared(change).then_some(shared);
+        let sharing = is_shared(&systems, change).then_some(shared);
         match undo(&ledger, change, sharing).await? {
             // The record stays, so that a repeated call lists it again.
             Some(text) => restored.add(change, text),
-            None if matches!(change, Change::File(_) | Change::Folder(_) | Change::Mount(_)) => {
+            None if matches!(change, Change::File(_) | Change::Copy(_) | Change::Folder(_) | Change::Mount(_)) => {
                 restored.shared.extend(sharing.and(change.path()).map(Path::to_owned));
-                ledger.remove(change)?;
+                ledger.forget(change)?;
             }
             None => {}
         }
@@ -122,6 +129,7 @@ impl Restored {
 async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>) -> Result<Option<String>, StepError> {
     Ok(match change {
         Change::File(file) => undo_file(ledger, file, sharing)?,
+        Change::Copy(place) => copy::removal::leave(ledger.machine, place, sharing == Some(SharedFiles::Keep))?,
         Change::Folder(path) if sharing != Some(SharedFiles::Keep) && undo_folder(path) => None,
         Change::Folder(path) => {
             Some(format!("{}: a folder that the cluster has created, and others use", path.display()))

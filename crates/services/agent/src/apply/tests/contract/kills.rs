@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{EMPTY, Host, Tree, chosen_samples};
+use super::{EMPTY, Host, Tree, chosen_samples, send_content};
 use crate::apply::tests::agent_in;
 
 /// Names the folder of the node in the process that is stopped.
@@ -28,6 +28,7 @@ async fn apply_all(folder: &Path) {
     let agent = agent_in(folder, "boot-1", false);
     for document in fs_err::read_to_string(folder.join("documents")).unwrap().lines() {
         fs_err::write(folder.join("current"), document).unwrap();
+        send_content(&agent, &folder.join("root")).await;
         agent.apply(document).await;
     }
 }

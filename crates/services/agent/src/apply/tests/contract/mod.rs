@@ -6,9 +6,14 @@ mod migrations;
 mod software;
 mod tree;
 
+use std::path::Path;
 use std::process::Command;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use muster_api::content::Piece;
 use muster_api::{ConfigPhase, ObserveRequest, Origins, PreviewRequest, StepOutcome};
+use muster_cloudinit::content::Content;
 use muster_types::Redacted;
 
 use self::tree::Tree;
@@ -45,6 +50,7 @@ async fn every_kind_keeps_the_contract() {
                 host.change_to(&agent, 1).await;
             }
 
+            send_content(&agent, &host.node.root()).await;
             let revert = agent.applier.shared.return_to(request(1, &host.documents[0]), done).await.unwrap();
             revert.finished().await;
             assert_eq!(revert.config_state().phase, ConfigPhase::Done, "{}: {}", host.name, agent.outcomes());
@@ -106,12 +112,22 @@ impl<'a> Host<'a> {
         let name = &self.name;
         let text = &self.documents[version];
         let document = || Redacted::new(text.clone());
+        let manifests = || {
+            let pieces = content(&self.node.root()).into_iter().filter(|piece| piece.bytes.starts_with(b"muster-tree"));
+            pieces.map(|piece| (piece.hash, STANDARD.encode(piece.bytes))).collect()
+        };
         let preview = async || {
-            agent.applier.preview(PreviewRequest { document: document(), origins: Origins::default() }).await.unwrap()
+            agent
+                .applier
+                .preview(PreviewRequest { document: document(), origins: Origins::default(), manifests: manifests() })
+                .await
+                .unwrap()
         };
         let differences = async || {
-            let observed =
-                agent.applier.observe(ObserveRequest { document: Some(document()), paths: Vec::new() }).await;
+            let observed = agent
+                .applier
+                .observe(ObserveRequest { document: Some(document()), paths: Vec::new(), manifests: manifests() })
+                .await;
             observed.unwrap().steps.into_values().flatten().collect::<Vec<_>>()
         };
 
@@ -142,6 +158,7 @@ impl<'a> Host<'a> {
     }
 
     async fn apply(&self, agent: &Agent, document: &str, when: &str) {
+        send_content(agent, &self.node.root()).await;
         let events = agent.apply(document).await;
         assert!(last(&events).starts_with("Done"), "{} {when}: {events:#?}", self.name);
     }
@@ -172,6 +189,21 @@ impl<'a> Host<'a> {
         }
         assert_eq!(changed, [""; 0], "{} {when}: these paths are not as before", self.name);
     }
+}
+
+/// The files that a sample has put into the folder `content`.
+fn content(root: &Path) -> Vec<Piece> {
+    let piece = |bytes: Vec<u8>| {
+        let Content { hash, size } = Content::of(&bytes);
+        Piece { hash: hash.to_string(), size, offset: 0, bytes }
+    };
+    let files = fs_err::read_dir(root.join("content")).into_iter().flatten();
+    files.map(|file| piece(fs_err::read(file.unwrap().path()).unwrap())).collect()
+}
+
+/// As the owner does before each document.
+async fn send_content(agent: &Agent, root: &Path) {
+    agent.applier.put_content(content(root)).await.unwrap();
 }
 
 /// Returns the words of the output.

@@ -6,7 +6,8 @@ pub(in crate::apply) mod found;
 use std::path::Path;
 
 use async_trait::async_trait;
-use muster_cloudinit::FileStep;
+use muster_api::Difference;
+use muster_cloudinit::{FileStep, Item};
 use nix::errno::Errno;
 use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, TMPFS_MAGIC, statfs};
 use nix::unistd::{AccessFlags, access};
@@ -17,7 +18,7 @@ use crate::apply::steps::files::{Access, resolve};
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::SafePath;
-use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::undo::{Ledger, is_present};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
 #[async_trait]
@@ -28,6 +29,9 @@ impl Applies for FileStep {
         } else {
             files::holds(machine, self)?
         };
+        if !holds && matches!(is_present(&machine.inside(&self.path)), Ok(false)) {
+            return Ok(vec![Difference::new(&self.path, "is written").lacking(&Item::File(self.path.clone()))]);
+        }
         Ok(unless(holds, &self.path, "is written"))
     }
 

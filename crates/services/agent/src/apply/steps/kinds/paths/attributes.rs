@@ -140,7 +140,7 @@ pub(super) fn set(machine: &Machine, step: &Attributes) -> Result<bool, StepErro
 /// The path and its former value, if the cluster's value is still there and nothing else decides it now.
 fn former(undoer: &Undoer<'_>, path: &str, which: Attribute) -> Result<Option<(Opened, u32)>, StepError> {
     let Some(record) = Ledger::on(undoer.machine).record::<Record>(&key(path, which))? else { return Ok(None) };
-    let is_replaced = |item: &Item| matches!(item, Item::File(other) | Item::Link(other) if other == path);
+    let is_replaced = |item: &Item| matches!(item, Item::File(other) | Item::Link(other) | Item::Copy { path: other, is_tree: false } if other == path);
     if muster_cloudinit::items(undoer.wanted).iter().any(is_replaced) {
         return Ok(None);
     }

@@ -22,7 +22,7 @@ impl Applies for Folder {
     fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
         match find(machine, &self.0.path)? {
             Some(opened) => attributes::differences(machine, &self.0, &opened),
-            None => Ok(vec![Difference::new(&self.0.path, "new folder")]),
+            None => Ok(vec![Difference::new(&self.0.path, "new folder").lacking(&Item::Folder(self.0.path.clone()))]),
         }
     }
 
@@ -81,7 +81,10 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, path: &str) -> Result<Assess
 
 /// Whether the document has an item below this path.
 pub(super) fn has_wanted_content(undoer: &Undoer<'_>, path: &str) -> bool {
-    let is_inside = |item: &Item| item.place().is_some_and(|other| other != path && Path::new(other).starts_with(path));
+    let is_inside = |item: &Item| match item {
+        Item::Copy { path: tree, is_tree: true } if Path::new(path).starts_with(tree) => true,
+        item => item.place().is_some_and(|other| other != path && Path::new(other).starts_with(path)),
+    };
     muster_cloudinit::items(undoer.wanted).iter().any(is_inside)
 }
 

@@ -1,5 +1,6 @@
 //! Unpacks a download aside, and moves its files into place one by one.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Component;
@@ -14,6 +15,7 @@ use super::installed::{Content, Entries, Entry, Installed, Name, Stage, copy, mo
 use super::source;
 use crate::apply::steps::context::blocking;
 use crate::apply::steps::files::{Ids, make_folders};
+use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::labels;
 use crate::apply::steps::safe_path::{Folder, SafePath};
 use crate::apply::steps::undo::Ledger;
@@ -39,7 +41,7 @@ struct Update<'a> {
     /// The folder into which the archive is unpacked.
     source: PathBuf,
     /// The paths that other steps or commands decide.
-    ignored: Vec<String>,
+    ignored: BTreeSet<String>,
     is_repair: bool,
 }
 
@@ -54,7 +56,7 @@ impl Installation<'_> {
 
         let download = source::fetch(&self.source, context).await?;
         let is_repair = installed.begin(context.step)?;
-        let ignored = if is_repair { ignored } else { self.overridden.to_vec() };
+        let ignored = with_files_of_trees(machine, if is_repair { &ignored } else { self.overridden })?;
         installed.manifest.folder_mode.take_if(|_| !installed.folder.exists());
         make_folders(machine, &installed.folder.join("x"), Ids::own())?;
         let staging = installed.staging_path();

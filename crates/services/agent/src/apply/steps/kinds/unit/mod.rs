@@ -185,7 +185,8 @@ fn change_action(machine: &Machine, unit: &Unit, status: &Status, record: &Recor
 
 /// Whether it is a drop-in or unit file that `files` does not list. A reload would not apply it.
 fn is_implied(unit: &Unit, path: &String) -> bool {
-    path.starts_with("/etc/systemd/system/") && !unit.files.contains(path)
+    let is_in_tree = || unit.watching.trees.iter().any(|watched| Path::new(path).starts_with(&watched.named));
+    path.starts_with("/etc/systemd/system/") && !unit.files.contains(path) && !is_in_tree()
 }
 
 fn has_install_section(machine: &Machine, path: &str) -> bool {

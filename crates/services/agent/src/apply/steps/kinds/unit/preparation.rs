@@ -26,7 +26,7 @@ pub(in crate::apply) fn prepare(machine: &Machine, unit: &Unit) -> Result<(), St
     }
     // A step is about to restore the files, but the unit may have been restarted with the changed ones.
     if !record.is_stale
-        && record.has_changed_files(machine)
+        && record.has_changed_files(machine, unit)
         && systemd::status(machine, &unit.name)?.last_change != record.last_change
     {
         record.is_stale = true;

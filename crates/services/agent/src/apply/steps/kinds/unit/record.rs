@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_cloudinit::Unit;
 use serde::{Deserialize, Serialize};
 
-use crate::apply::steps::kinds::software;
+use crate::apply::steps::kinds::{copy, software};
 use crate::apply::steps::systemd::Status;
 use crate::apply::steps::undo::{Ledger, digest};
 use crate::apply::steps::{Machine, StepError, files};
@@ -48,9 +48,12 @@ impl Record {
         before.keys().chain(now.keys()).filter(|key| before.get(*key) != now.get(*key)).collect()
     }
 
-    pub(super) fn has_changed_files(&self, machine: &Machine) -> bool {
+    pub(super) fn has_changed_files(&self, machine: &Machine, unit: &Unit) -> bool {
+        let copied = copy::upkeep::digests(machine, &unit.watching.trees);
         let mut files = self.started_with.iter().flatten().filter(|(key, _)| key.starts_with('/'));
-        files.any(|(path, digest)| files::digest_of(machine, path) != *digest)
+        files.any(|(path, digest)| {
+            copied.get(path).cloned().unwrap_or_else(|| files::digest_of(machine, path)) != *digest
+        })
     }
 }
 
@@ -58,6 +61,7 @@ impl Record {
 pub(super) fn inputs(machine: &Machine, unit: &Unit, id: &str) -> Inputs {
     let paths = unit.files.iter().chain(unit.definitions(&unit.name)).chain(unit.definitions(id));
     let mut inputs: Inputs = paths.map(|path| (path.clone(), files::digest_of(machine, path))).collect();
+    inputs.extend(copy::upkeep::digests(machine, &unit.watching.trees));
     inputs.extend(unit.before.iter().map(|text| (digest(text.as_bytes()), "before".to_owned())));
     inputs.extend(unit.installed.iter().map(|hash| (hash.to_string(), software::repairs(machine, hash).to_string())));
     inputs

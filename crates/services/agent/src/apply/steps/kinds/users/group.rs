@@ -1,7 +1,8 @@
 //! Creates groups, and adds their members.
 
 use async_trait::async_trait;
-use muster_cloudinit::Group;
+use muster_api::Difference;
+use muster_cloudinit::{Group, Item};
 
 use super::{account_tool, is_missing, succeed};
 use crate::apply::journal::StepDetails;
@@ -46,7 +47,8 @@ impl Applies for Group {
 
 pub(super) fn differences(machine: &Machine, group: &str, members: &[String]) -> Observation {
     let exists = machine.directory().group(group)?.is_some();
-    let mut differences = unless(exists, "/etc/group", format!("new group {group}"));
+    let missing = Difference::new("/etc/group", format!("new group {group}")).lacking(&Item::Group(group.to_owned()));
+    let mut differences = Vec::from_iter((!exists).then_some(missing));
     for member in members {
         let mut accounts = Accounts::load(machine)?;
         let is_member = exists && accounts.add_member(group, member).is_ok() && !accounts.changed();

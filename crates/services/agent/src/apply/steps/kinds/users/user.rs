@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 use muster_api::Difference;
-use muster_cloudinit::User;
+use muster_cloudinit::{Item, User};
 use tempfile::NamedTempFile;
 
 use super::group::{self, ensure_group};
@@ -75,7 +75,7 @@ fn account_differences(machine: &Machine, user: &User) -> Observation {
     }
 
     let mut differences = match machine.directory().user(name)? {
-        None => vec![Difference::new("/etc/passwd", format!("new user {name}"))],
+        None => vec![Difference::new("/etc/passwd", format!("new user {name}")).lacking(&Item::User(name.clone()))],
         Some(_) => setting_differences(machine, user)?,
     };
     for group in &user.groups {
@@ -185,7 +185,7 @@ fn check_account(machine: &Machine, user: &User) -> Result<(), StepError> {
     let directory = machine.directory();
     let mut accounts = Accounts::load(machine)?;
     if directory.user(&user.name)?.is_none() {
-        let taken = user.uid.filter(|uid| machine.find("useradd").is_some() && accounts.passwd.numbers().contains(uid));
+        let taken = user.uid.filter(|uid| machine.find("useradd").is_some() && accounts.passwd.has_number(*uid));
         return taken.map_or(Ok(()), |uid| Err(StepError::NumberInUse { uid }));
     }
 

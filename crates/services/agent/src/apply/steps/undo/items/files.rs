@@ -9,6 +9,7 @@ use muster_cloudinit::StepKind;
 use super::{Assessment, NO_RECORD, Undoer, copies};
 use crate::apply::steps::StepError;
 use crate::apply::steps::files::{Access, Ids, prepare, remove_temporary_files, resolve, write};
+use crate::apply::steps::kinds::copy;
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::COPIES;
 use crate::apply::steps::undo::change::{Change, FileChange, digest, remember};
@@ -33,6 +34,9 @@ impl Undoer<'_> {
     }
 
     pub(in crate::apply) fn is_shared(&self, item: &Item) -> bool {
+        if item.is_copy() {
+            return copy::removal::is_shared(self, item);
+        }
         item.path().is_some_and(|path| self.ledger().is_shared(&self.machine.inside(path)))
     }
 
@@ -42,6 +46,9 @@ impl Undoer<'_> {
 
     /// Copies a file to a folder that outlasts the cluster, and returns the path of the copy.
     pub(in crate::apply) fn save_for_good(&self, item: &Item) -> Result<Option<PathBuf>, StepError> {
+        if item.is_copy() {
+            return copy::removal::save_for_good(self, item);
+        }
         // What cannot be read is not removed either.
         let Some(Ok(Some((found, file)))) = item.path().map(|path| self.recorded(path)) else { return Ok(None) };
         self.ledger().save(&file.path, &found.content).map(Some)
@@ -176,6 +183,16 @@ impl Undoer<'_> {
         copies::keep(&folder, path, &found.content).map_err(StepError::write(&folder))
     }
 
+    /// After files were undone. A failure only leaves more copies.
+    pub(in crate::apply) fn trim_copies(&self) {
+        let folder = self.folder.join(COPIES);
+        if folder.exists()
+            && let Err(error) = copies::trim(&folder)
+        {
+            tracing::warn!(%error, "cannot delete the oldest copies of removed files");
+        }
+    }
+
     /// Removes the folders at and above a path that the cluster has created, as far as they are empty.
     pub(in crate::apply) fn remove_empty_folders(&self, path: &Path) -> Result<(), StepError> {
         for folder in self.created_folders(path)? {
@@ -190,12 +207,12 @@ impl Undoer<'_> {
     /// Ends below a folder that the document declares.
     pub(in crate::apply) fn created_folders<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, StepError> {
         let mut created = Vec::new();
-        let is_declared = |folder: &Path| {
-            self.wanted
-                .iter()
-                .any(|step| matches!(&step.kind, StepKind::Folder(it) if self.machine.inside(&it.0.path) == folder))
-        };
-        for folder in path.ancestors().take_while(|folder| !is_declared(folder)) {
+        let declared = self.wanted.iter().filter_map(|step| match &step.kind {
+            StepKind::Folder(folder) => Some(self.machine.inside(&folder.0.path)),
+            _ => None,
+        });
+        let declared: Vec<PathBuf> = declared.filter(|folder| path.starts_with(folder)).collect();
+        for folder in path.ancestors().take_while(|folder| declared.iter().all(|other| other != folder)) {
             created.extend(self.ledger().get(&Change::Folder(folder.to_owned()).key())?.map(|_| folder));
         }
         Ok(created)

@@ -14,9 +14,10 @@ pub(in crate::apply) use undoer::{Assessment, Undoer};
 use super::change::Account;
 use super::ledger::Ledger;
 use crate::apply::steps::StepError;
+use crate::apply::steps::kinds::copy::departure::Extent;
 use crate::apply::steps::kinds::paths::lines::LineFiles;
 use crate::apply::steps::kinds::software::{installed, packages};
-use crate::apply::steps::kinds::{ensure, paths};
+use crate::apply::steps::kinds::{copy, ensure, paths};
 use crate::apply::steps::kinds::{reload, unit};
 
 const NO_RECORD: &str = "there is no record of what was there before";
@@ -59,6 +60,7 @@ impl Undoer<'_> {
             Item::Unit(name) => unit::removal::assess(self, name),
             Item::UnitState(name) => unit::removal::assess_state(self, name),
             Item::Software { folder, .. } => installed::removal::assess(self, &effect.item, folder),
+            Item::Copy { .. } | Item::Leftovers(_) => copy::removal::assess(self, &effect.item),
             Item::Processes(step) => {
                 stays_if(reload::has_processes(machine, step), "programs that it has started still run")
             }
@@ -110,6 +112,7 @@ impl Undoer<'_> {
     pub(in crate::apply) async fn forget(&self, item: &Item) -> Result<(), StepError> {
         match item {
             Item::File(path) => self.forget_file(path),
+            Item::Copy { .. } | Item::Leftovers(_) => copy::removal::forget(self, item),
             Item::UnitState(name) => unit::removal::forget(self.machine, name).await,
             _ => self.drop_record(item),
         }
@@ -124,6 +127,7 @@ impl Undoer<'_> {
             Item::Hold(name) => packages::hold::key(name),
             Item::AbsentPackage(name) => packages::absent::key(name),
             Item::Ensured(name) => ensure::key(name),
+            Item::Leftovers(_) => return copy::removal::give_up(self, item),
             _ => return Ok(()),
         };
         self.ledger().remove_record(&key)
@@ -154,6 +158,9 @@ impl Undoer<'_> {
             Item::Unit(name) => unit::removal::stop(self.machine, name).await?,
             Item::UnitState(name) => return unit::removal::restore_state(self, name).await,
             Item::Software { folder, .. } => return installed::removal::remove(self, &effect.item, folder).await,
+            Item::Copy { .. } | Item::Leftovers(_) => {
+                return copy::removal::remove(self, &effect.item, Extent::Pruned).await;
+            }
             Item::Timezone => self.undo_timezone()?,
             Item::HostsEntry => self.undo_hosts_entry()?,
             Item::Setting { user, field } => self.undo_setting(user, *field).await?,

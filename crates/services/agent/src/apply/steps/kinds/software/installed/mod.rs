@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::files::Ids;
 use crate::apply::steps::kinds::Observation;
+use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::{Ledger, digest};
 use crate::apply::steps::{Machine, StepError, files, is_guarded_folder};
@@ -217,7 +218,10 @@ impl<'a> Installed<'a> {
                 differences.push(Difference::new(self.machine.path_on_node(&self.path(name)), text));
             }
         }
-        differences.retain(|difference| !ignored.contains(&difference.path));
+        if !differences.is_empty() {
+            let ignored = with_files_of_trees(self.machine, ignored)?;
+            differences.retain(|difference| !ignored.contains(&difference.path));
+        }
         Ok(differences)
     }
 

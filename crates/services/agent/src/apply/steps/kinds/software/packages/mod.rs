@@ -54,7 +54,7 @@ impl Applies for Packages {
                 }
                 _ => format!("new package {name}"),
             };
-            differences.push(Difference::new(database, text));
+            differences.push(Difference::new(database, text).lacking(&Item::Package(name.clone())));
         }
         Ok(differences)
     }

@@ -16,6 +16,7 @@ use crate::apply::steps::files::resolve;
 use crate::apply::steps::is_guarded_folder;
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
+use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
@@ -52,7 +53,7 @@ impl Applies for Pip {
             return files::apply(machine, &self.requirements_file()).map(Applied::changed);
         }
 
-        let damaged = prepare(&mut installed, &ignored)?;
+        let damaged = prepare(&mut installed, &with_files_of_trees(machine, &ignored)?)?;
         let is_repair = installed.begin(context.step)?;
         if let Err(error) = install(self, &installed, is_repair, context).await {
             record_interrupted(&mut installed)?;
@@ -112,7 +113,7 @@ fn check_folder(machine: &Machine, pip: &Pip) -> Result<(), StepError> {
 
 /// Notes what others have installed, and saves changed files, which pip would overwrite. Returns the metadata folders of
 /// the packages that have changed or missing files.
-fn prepare(installed: &mut Installed<'_>, ignored: &[String]) -> Result<BTreeSet<PathBuf>, StepError> {
+fn prepare(installed: &mut Installed<'_>, ignored: &BTreeSet<String>) -> Result<BTreeSet<PathBuf>, StepError> {
     if installed.manifest.stage != Stage::Changing {
         note_others(installed);
     }
