@@ -170,7 +170,12 @@ impl Session {
 
 impl<'a> Transfer<'a> {
     /// `room` is the output of `ROOM`.
-    pub(crate) fn new(session: &'a Session, payload: &'a Payload, to: &RemoteFile, room: &str) -> Result<Self, SshError> {
+    pub(crate) fn new(
+        session: &'a Session,
+        payload: &'a Payload,
+        to: &RemoteFile,
+        room: &str,
+    ) -> Result<Self, SshError> {
         let words: Vec<&str> = room.split_whitespace().collect();
         let (unpack, free) = match words[..] {
             [unpack @ ("gzip" | "plain")] => (unpack, None),

@@ -1,8 +1,8 @@
 //! The way of the program to hosts: one upload, then from host to host.
 
-use muster_testkit::SshHosts;
+use muster_testkit::{SshHosts, wait_for};
 
-use crate::lab::{GO_OFFLINE, Lab, TRACES, assert_says};
+use crate::lab::{GO_OFFLINE, Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
 fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
@@ -13,7 +13,7 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
         lab.hosts.run(host, "rm -f /usr/bin/curl /usr/bin/wget");
     }
     for host in names {
-        let upload = "case $(readlink /proc/$$/fd/1) in */muster.new.*) [ $(ulimit -f) != unlimited ] || touch /srv/uploaded ;; esac";
+        let upload = "case $(readlink /proc/$$/fd/1) in */.muster.[0-9]*) [ $(ulimit -f) != unlimited ] || touch /srv/uploaded ;; esac";
         lab.replace_program(host, "cat", &format!("{upload}; exec /bin/cat \"$@\""));
     }
     lab.describe("hosts: ['a[1-4]']");
@@ -44,11 +44,39 @@ fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
 #[test]
 fn a_slow_upload_begins_again_with_compression() {
     let lab = Lab::on(SshHosts::new(1, 0));
-    let stall = "case $(readlink /proc/$$/fd/1) in */muster.new.*) sleep 8 ;; esac";
+    let stall = "case $(readlink /proc/$$/fd/1) in */.muster.[0-9]*) sleep 8 ;; esac";
     lab.replace_program("a1", "cat", &format!("{stall}; exec /bin/cat \"$@\""));
     lab.replace_program("a1", "gzip", "touch /srv/packed; exec /bin/gzip \"$@\"");
     lab.hosts.run("a1", "echo MaxSessions 2 >>/etc/ssh/sshd_config");
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
     assert_eq!(lab.hosts.run("a1", "test -e /srv/packed && ls /usr/local/lib/muster"), "muster\nsupervise\n");
+}
+
+#[test]
+fn a_plan_runs_the_program_in_spite_of_noexec_and_leaves_nothing() {
+    const COPIES: &str =
+        "ls -A /usr/local/lib | grep muster; ls -l /proc/[0-9]*/fd 2>/dev/null | grep '[.]muster[.]'; true";
+    let lab = Lab::on(SshHosts::new(1, 0));
+    lab.hosts.run("a1", "for folder in /home /run /tmp /var/tmp; do mount --bind $folder $folder; mount -o remount,bind,noexec $folder; done");
+    lab.hosts.run("a1", "echo theirs >/etc/motd; mkdir /srv/folder");
+    let upload = "case $(readlink /proc/$$/fd/0) in pipe:*) case $(readlink /proc/$$/fd/1) in \
+                  *muster.new.* | */.muster.[0-9]*) echo >>/srv/uploads ;; esac ;; esac";
+    lab.replace_program("a1", "cat", &format!("{upload}; exec /bin/cat \"$@\""));
+    let leaves_nothing = || {
+        wait_for("the end of the copy", PATIENCE, || lab.hosts.run("a1", COPIES).is_empty().then_some(()));
+        assert_eq!(lab.hosts.run("a1", TRACES), "");
+    };
+
+    // Only the program can know that a folder is in the way.
+    lab.describe("hosts: [a1], files: { /srv/folder: text }");
+    assert_says(&lab.muster("up --yes"), &["/srv/folder", "nothing was changed"]);
+    leaves_nothing();
+    lab.describe("hosts: [a1], files: { /etc/motd: ours }");
+    assert_says(&lab.muster("plan --diff").success(), &["replaces /etc/motd", "-theirs"]);
+    leaves_nothing();
+
+    lab.hosts.run("a1", "rm /srv/uploads");
+    lab.muster("up --yes").success();
+    assert_eq!(lab.hosts.run("a1", "cat /etc/motd; wc -l </srv/uploads"), "ours1\n");
 }

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 
 use crate::{
-    Account, CloudResources, Disks, ExistingHosts, ImageBuilder, NetworkBoot, ProviderError, Publication, Size,
-    Snapshots, Tags,
+    Account, CloudResources, Disks, ExistingHosts, ImageBuilder, MachineBatch, NetworkBoot, ProviderError, Publication,
+    Size, Snapshots, Tags,
 };
 
 /// The optional interfaces that a provider implements. The default has none.
@@ -32,6 +32,8 @@ pub struct Capabilities<'a> {
     pub snapshots: Option<&'a dyn Snapshots>,
     /// Without it, images are used unchanged, and nodes install their packages themselves.
     pub image_builder: Option<Arc<dyn ImageBuilder>>,
+    /// Without it, only a machine itself shows what its image lacks.
+    pub image_limits: Option<&'a dyn ImageLimits>,
     pub existing_hosts: Option<&'a dyn ExistingHosts>,
     pub network_boot: Option<&'a dyn NetworkBoot>,
     pub account: Option<&'a dyn Account>,
@@ -41,6 +43,17 @@ pub struct Capabilities<'a> {
     pub login_key: Option<&'a dyn LoginKey>,
     pub faults: Option<&'a dyn Faults>,
     pub throttle: Option<&'a dyn Throttle>,
+}
+
+/// Knows what a machine cannot do before that machine exists.
+pub trait ImageLimits: Send + Sync {
+    /// What to change if these machines are certain to run without systemd.
+    fn lacks_systemd(&self, machines: &MachineBatch) -> Option<String>;
+
+    /// Those of their packages that they are certain to lack, and cannot install.
+    fn impossible_packages(&self, _machines: &MachineBatch) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 #[async_trait]

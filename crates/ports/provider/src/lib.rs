@@ -28,7 +28,8 @@ pub use account::{Account, Resource};
 pub use agent::AgentStart;
 pub use capabilities::{
     AddressReservation, AgentUpdate, BulkRemoval, Capabilities, Changes, Faults, FixedAddress, FixedAddresses,
-    Interruptions, LoginKey, MachineExpiry, PortForwarding, PowerOff, Progress, Resize, Supervised, Throttle,
+    ImageLimits, Interruptions, LoginKey, MachineExpiry, PortForwarding, PowerOff, Progress, Resize, Supervised,
+    Throttle,
 };
 pub use cloud::{
     Abandoned, AbandonedPurpose, CloudLocation, CloudResources, EditedSettings, FirewallRule, MachineChoice,

@@ -30,7 +30,7 @@ pub use config::Drain;
 pub use config::EngineConfig;
 pub use config::limits::Limits;
 pub use content::store::{ContentStore, Lacking};
-pub use content::{ContentError, Contents, CopyDifference};
+pub use content::{ContentError, Contents};
 pub use desired_state::DesiredState;
 pub use engine::Engine;
 pub use error::EngineError;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_containers::{Call, Engine, Frames};
 use muster_provider::{
-    AddressReservation, Capabilities, Changes, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest,
-    MachineState, PowerOff, PrivateNetwork, Properties, Provider, ProviderError, Tags,
+    AddressReservation, Capabilities, Changes, Dialer, Faults, Finding, ImageLimits, Machine, MachineBatch,
+    MachineRequest, MachineState, PowerOff, PrivateNetwork, Properties, Provider, ProviderError, Tags,
 };
 use muster_stdx::{Backoff, percent_encode};
 use muster_types::{ClientToken, MachineId};
@@ -26,7 +26,7 @@ use crate::network::{self, Network, Subnet};
 use crate::program::Program;
 use crate::request;
 use crate::scope::Scope;
-use crate::settings::Settings;
+use crate::settings::{self, Init, Settings};
 use crate::{events, preflight, volumes};
 
 /// More parallel requests do not make an engine faster.
@@ -115,6 +115,14 @@ impl Docker {
     }
 }
 
+impl ImageLimits for Docker {
+    /// Without the setting, only the image itself shows whether it has systemd.
+    fn lacks_systemd(&self, machines: &MachineBatch) -> Option<String> {
+        let init = settings::read(machines.settings.as_ref()).0.init.or(self.settings.init);
+        (init == Some(Init::Agent)).then(|| "write `init: systemd` under `docker`".to_owned())
+    }
+}
+
 #[async_trait]
 impl Provider for Docker {
     fn properties(&self) -> Properties {
@@ -134,6 +142,7 @@ impl Provider for Docker {
             changes: Some(self),
             address_reservation: Some(self),
             faults: Some(self),
+            image_limits: Some(self),
             ..Capabilities::default()
         }
     }

@@ -6,6 +6,7 @@ mod capacity;
 mod doctor;
 mod driver;
 mod factory;
+mod host_packages;
 mod launch;
 mod node;
 mod provider;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_images::{HOST, Layers, LocalImageBuilder, MachineRef, StoreError, sweep_refs_if_idle};
 use muster_provider::{
-    Capabilities, Dialer, Finding, ImageBuilder, Machine, MachineBatch, MachineRequest, OpenContext, Properties,
-    Provider, ProviderError, Tags,
+    Capabilities, Dialer, Finding, ImageBuilder, ImageLimits, Machine, MachineBatch, MachineRequest, OpenContext,
+    Properties, Provider, ProviderError, Tags,
 };
 use muster_supervisor::Client;
 use muster_supervisor::host::cgroups;
@@ -16,7 +16,7 @@ use muster_sys::user::is_root_of_machine;
 use muster_types::MachineId;
 
 use crate::capacity::{self, Capacity};
-use crate::{request, settings};
+use crate::{host_packages, request, settings};
 
 /// Nodes that are started at once: more would only compete for the processors.
 const CONCURRENCY_MAX: usize = 16;
@@ -48,7 +48,7 @@ impl Local {
     }
 
     /// systemd exits at once if it may not use cgroups, so an ordinary user's nodes then run only the agent.
-    fn lacks_systemd(&self) -> bool {
+    fn lacks_cgroups(&self) -> bool {
         self.init.is_none()
             && !is_root_of_machine()
             && self.client.cgroups().is_ok_and(|cgroups| !cgroups.can_run_systemd())
@@ -57,14 +57,14 @@ impl Local {
     /// The first process of machines with this image, unless their group or the image decides.
     fn default_init(&self, image: Option<&str>) -> Option<Init> {
         let is_imported = image.is_some_and(|image| self.builder.store.is_imported(image));
-        self.init.or_else(|| (is_imported || self.lacks_systemd()).then_some(Init::Agent))
+        self.init.or_else(|| (is_imported || self.lacks_cgroups()).then_some(Init::Agent))
     }
 
     fn without_systemd(&self, wanted: &[MachineBatch]) -> Option<Finding> {
         let expects = |batch: &&MachineBatch| {
             request::init(batch.image.as_deref(), batch.settings.as_ref(), None).is_ok_and(|init| init == Init::Systemd)
         };
-        let image = wanted.iter().find(expects).filter(|_| self.lacks_systemd())?.image.as_deref()?;
+        let image = wanted.iter().find(expects).filter(|_| self.lacks_cgroups())?.image.as_deref()?;
         let costs = format!("nodes of {image} run the agent, but neither systemd nor services");
         Some(
             Finding::gap("systemd in nodes", "no cgroup v2 is delegated to you", costs)
@@ -90,6 +90,25 @@ impl Local {
     }
 }
 
+impl ImageLimits for Local {
+    fn lacks_systemd(&self, machines: &MachineBatch) -> Option<String> {
+        let (image, settings) = (machines.image.as_deref(), machines.settings.as_ref());
+        request::init(image, settings, self.default_init(image)).ok().filter(|init| *init == Init::Agent)?;
+        Some(if image.is_none_or(|image| image == HOST) {
+            "give the group `image: debian-12`".to_owned()
+        } else if self.lacks_cgroups() {
+            cgroups::remedy_for_users()
+        } else {
+            "write `init: systemd` under `local`".to_owned()
+        })
+    }
+
+    fn impossible_packages(&self, machines: &MachineBatch) -> Vec<String> {
+        let has_fixed_usr = machines.image.as_deref().is_none_or(|image| image == HOST);
+        if has_fixed_usr { host_packages::missing(&machines.packages) } else { Vec::new() }
+    }
+}
+
 #[async_trait]
 impl Provider for Local {
     fn properties(&self) -> Properties {
@@ -98,7 +117,7 @@ impl Provider for Local {
 
     fn capabilities(&self) -> Capabilities<'_> {
         let image_builder = Some(Arc::clone(&self.builder) as Arc<dyn ImageBuilder>);
-        Capabilities { image_builder, ..self.client.capabilities() }
+        Capabilities { image_builder, image_limits: Some(self), ..self.client.capabilities() }
     }
 
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {

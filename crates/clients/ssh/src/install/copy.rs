@@ -59,7 +59,9 @@ impl ProgramCopy {
         // A greeting of the log-in shell may come first.
         let words = output.lines().next_back().and_then(|line| line.split_once(' '));
         let unexpected = || SshError::new(session.target(), Problem::Failed, format!("it said `{}`", output.trim()));
-        words.map(|(path, identity)| Self { path: path.to_owned(), identity: identity.to_owned() }).ok_or_else(unexpected)
+        words
+            .map(|(path, identity)| Self { path: path.to_owned(), identity: identity.to_owned() })
+            .ok_or_else(unexpected)
     }
 
     pub(super) fn is_installed(&self) -> bool {

@@ -52,7 +52,13 @@ impl Programs {
 
     /// Runs a hidden command of this program on a host, and returns its output. Needs root's rights. Nothing stays on
     /// the host after the connection, and `deliver` does not send the program again.
-    pub async fn run(&self, session: &Session, command: &str, input: &[u8], limit: Duration) -> Result<String, SshError> {
+    pub async fn run(
+        &self,
+        session: &Session,
+        command: &str,
+        input: &[u8],
+        limit: Duration,
+    ) -> Result<String, SshError> {
         let machine = session.run("uname -sm").await?.text()?;
         let late = |what: &str| SshError::new(session.target(), Problem::Failed, format!("{what} takes too long"));
         let distribution = self.distribution_for(session, &machine).await?;

@@ -1,6 +1,6 @@
 //! Serves the program over HTTP from a host that has it, for the duration of one transfer.
 
-use std::io::{self, BufRead as _, Seek as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
@@ -74,7 +74,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.write_all(b"GET /abcd HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
-        respond(&listener.accept().unwrap().0, "GET /abc ", &mut fs_err::File::open("/proc/self/exe").unwrap()).unwrap();
+        respond(&listener.accept().unwrap().0, "GET /abc ", &mut fs_err::File::open("/proc/self/exe").unwrap())
+            .unwrap();
         assert_eq!(io::read_to_string(client).unwrap(), "HTTP/1.0 404 Not Found\r\nContent-Length: 0\r\n\r\n");
     }
 }

@@ -130,3 +130,44 @@ fn a_host_of_0_4_is_upgraded_and_returns_to_its_first_version() {
 fn a_host_of_0_5_that_still_has_scripts_is_upgraded_and_undoes_its_configuration() {
     after_upgrade(&[V0_4, V0_5], reboot_and_remove_everything);
 }
+
+/// Version 0.5 has made one step of each file of a tree, and kept large files in the document.
+#[test]
+#[ignore = "soak released-agents"]
+fn trees_and_large_files_of_0_5_are_taken_over_unnoticed_and_can_be_rolled_back() {
+    const TREE: &str = "files: { /srv/site: { source: site }, /srv/large: { source: large } }, \
+                        units: { nginx: { files: [/srv/site, /srv/large] } }, \
+                        cloud_init: { runcmd: [echo command >> /srv/runs], muster: { reload: \
+                        [{ name: note, files: [/srv/site/lib], command: echo reload >> /srv/runs }] } }";
+    const CHANGES: &str = "systemctl show -P InvocationID nginx; cat /srv/runs; find /srv/site /srv/large -type f -printf '%p %i %C@\\n' | sort";
+    let folder = tempfile::tempdir().unwrap();
+    let program = install_release(V0_5, folder.path());
+    let lab = Lab::with_program(SshHosts::used(1, &crate::program()), &program);
+    lab.hosts.run("a1", "mkdir /srv/site; echo theirs > /srv/site/index");
+    lab.sandbox.write("site/lib/run", "#!/bin/sh\n");
+    for version in ["one", "two"] {
+        lab.sandbox.write("site/index", version);
+        lab.sandbox.write("large", &version.repeat(100_000));
+        up(&lab, TREE);
+    }
+    let changes = lab.ask(CHANGES);
+
+    replace_program(&crate::program(), &program);
+    let plan = lab.muster("plan").success();
+    for word in ["nginx", "reload", "remove", "delete"] {
+        assert!(!plan.stdout.contains(word), "{plan}");
+    }
+    lab.muster("up --yes").success();
+    assert_eq!(lab.ask(CHANGES), changes);
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("drift").success();
+
+    lab.muster("rollback 1 --yes").success();
+    assert_eq!(lab.ask("cat /srv/site/index; head -c 3 /srv/large; grep -c reload /srv/runs"), "oneone1");
+    lab.muster("down --yes").success();
+    assert_eq!(
+        lab.ask("cat /srv/site/index; find /srv/site /srv/large 2>/dev/null"),
+        "theirs /srv/site /srv/site/index"
+    );
+    assert_eq!(lab.ask(TRACES), "");
+}

@@ -94,7 +94,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_records_of_an_earlier_agent_are_left_alone() {
-        let reply = preview("mkdir -p var/lib/muster/apply; cd var/lib/muster/apply; echo old | tee journal > grants").await;
+        let reply =
+            preview("mkdir -p var/lib/muster/apply; cd var/lib/muster/apply; echo old | tee journal > grants").await;
         assert_eq!(reply.preview, None);
         assert!(reply.observations[0].steps.is_empty());
     }

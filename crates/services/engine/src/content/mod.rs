@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use muster_cloudinit::content::{Content, EntryKind, Manifest};
-use muster_cloudinit::{CloudConfig, Copied};
+use muster_cloudinit::CloudConfig;
+use muster_cloudinit::content::{Content, Manifest};
 
 use self::store::ContentStore;
 use crate::compile::files::{ContentSource, Files, Root};
@@ -25,15 +25,6 @@ pub struct Contents {
 #[derive(Debug, thiserror::Error)]
 #[error("a copied file cannot be read: {0}")]
 pub struct ContentError(pub io::Error);
-
-/// A file or a link that differs between two copies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CopyDifference {
-    /// Absolute. Bytes that are not UTF-8 are escaped.
-    pub path: String,
-    pub old: Option<EntryKind>,
-    pub new: Option<EntryKind>,
-}
 
 impl Contents {
     pub fn of(config: &EngineConfig, desired_state: &dyn DesiredState) -> Self {
@@ -67,20 +58,6 @@ impl Contents {
         trees.into_iter().map(encode).collect()
     }
 
-    /// Sorted by path. The steps' own modes and owners are not compared, and `except` counts as absent.
-    pub fn compare(&self, old: Option<&Copied>, new: Option<&Copied>) -> Result<Vec<CopyDifference>, ContentError> {
-        let old = old.map(|copy| self.entries(copy)).transpose()?.unwrap_or_default();
-        let new = new.map(|copy| self.entries(copy)).transpose()?.unwrap_or_default();
-        let paths: BTreeSet<&Vec<u8>> = old.keys().chain(new.keys()).collect();
-        let differing = paths.into_iter().filter(|path| old.get(*path) != new.get(*path));
-        let differences = differing.map(|path| CopyDifference {
-            path: std::str::from_utf8(path).map_or_else(|_| path.escape_ascii().to_string(), str::to_owned),
-            old: old.get(path).cloned(),
-            new: new.get(path).cloned(),
-        });
-        Ok(differences.collect())
-    }
-
     /// For a node, which verifies the hash itself. Stored bytes are not hashed once more for each node.
     pub(crate) fn open_for_node(&self, content: Content) -> Result<Box<dyn Read + Send>, ContentError> {
         match (self.stored.open_unverified(content), &self.files) {
@@ -88,22 +65,5 @@ impl Contents {
             (result, _) => result,
         }
         .map_err(ContentError)
-    }
-
-    /// The files and links that a step writes, by their absolute paths.
-    fn entries(&self, copy: &Copied) -> Result<BTreeMap<Vec<u8>, EntryKind>, ContentError> {
-        if !Root::of(copy).is_tree {
-            let file = EntryKind::File { content: copy.content, is_program: false };
-            return Ok([(copy.path.clone().into_bytes(), file)].into());
-        }
-        let folder = copy.path.trim_end_matches('/').as_bytes();
-        let manifest = self.manifest(copy.content)?;
-        let entries = manifest.entries().iter().filter(|entry| entry.kind != EntryKind::Folder);
-        let mut entries: BTreeMap<Vec<u8>, EntryKind> =
-            entries.map(|entry| ([folder, b"/", &entry.path].concat(), entry.kind.clone())).collect();
-        for path in &copy.except {
-            entries.remove(path.as_bytes());
-        }
-        Ok(entries)
     }
 }

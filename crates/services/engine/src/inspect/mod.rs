@@ -8,6 +8,7 @@ pub(crate) mod foreign_data;
 pub(crate) mod health;
 pub(crate) mod health_checks;
 pub(crate) mod held_data;
+pub(crate) mod images;
 pub(crate) mod made_from;
 pub(crate) mod observe;
 pub(crate) mod ownership;

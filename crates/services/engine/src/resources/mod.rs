@@ -26,7 +26,7 @@ use muster_api::Condition;
 use muster_plan::ResourceChange;
 
 use crate::inspect::observe::current_hosts;
-use crate::inspect::systems;
+use crate::inspect::{images, systems};
 use crate::planning::prepared::Prepared;
 use crate::planning::{moves, wording};
 use crate::{DesiredState, Engine, EngineError};
@@ -77,6 +77,7 @@ impl Engine {
 
         prepared.warnings.extend(moves::hints(desired_state, &prepared));
         let mut changes = prepared.moves.changes(&prepared);
+        changes.extend(images::refusals(&self.config, &prepared));
         let mut clouds = Vec::new();
         for resource in all() {
             let planned =

@@ -30,7 +30,7 @@ fn decisions_of_nfs(clients: &[&str]) -> Vec<String> {
     let file = compile(source, &options).unwrap_or_else(|rejected| panic!("{:?}", rejected.diagnostics));
 
     let answer = |(state, number): (&&str, u32)| SurveyedNode {
-        name: NodeName::new(format!("web-{number}")).unwrap(),
+        name: NodeName::new(format!("web-{number}")).expect("a valid name"),
         provider: "fake".to_owned(),
         system: None,
         is_configured: *state != "new",
@@ -46,7 +46,7 @@ fn decisions_of_nfs(clients: &[&str]) -> Vec<String> {
         member.facts = Some(NodeFacts::default());
         member.values = NodeValues::placeholders("unknown");
     }
-    let text = Survey { file: &file, recipe: "nfs" }.decide(&answers[0].name, &members, &answers).unwrap();
+    let text = Survey { file: &file, recipe: "nfs" }.decide(&answers[0].name, &members, &answers).expect("it renders");
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| line.split(':').next().unwrap_or(line).to_owned()).collect()
 }

@@ -92,7 +92,11 @@ impl Applier {
         };
         Preview {
             steps: document.steps.iter().filter(|step| self.is_due(step)).map(|step| step.id.to_string()).collect(),
-            revoked: held.into_iter().filter(|grant| !grant.is_managed_by(&document.steps)).map(Grant::line).collect(),
+            revoked: held
+                .into_iter()
+                .filter(|grant| !muster_cloudinit::managed_grants(&document.steps).contains(grant))
+                .map(Grant::line)
+                .collect(),
             removals: self.pruned_files(&document).into_iter().map(removal).collect(),
             ..Preview::default()
         }

@@ -11,6 +11,8 @@
 //! A document with `prune` may lack commands that have run, and treats those with an `undo` like those with `rerun`.
 //! On an existing host, all commands are treated in that way once the user has agreed.
 
+pub(crate) mod merge_applied;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::document::CloudConfig;
