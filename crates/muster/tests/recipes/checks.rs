@@ -5,6 +5,7 @@ use muster_testkit::scenarios;
 scenarios! {
     "checks.scenarios.md":
     a_validator_sees_all_new_files_at_their_paths,
+    a_validator_sees_a_copied_tree_before_any_reload,
     a_check_refuses_or_asks_before_the_first_change,
     a_check_without_a_result_needs_consent_for_protected_data,
     a_risk_that_grows_after_the_plan_leaves_the_node_ready,

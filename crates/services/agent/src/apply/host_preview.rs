@@ -46,7 +46,7 @@ fn read_only(config: ApplierConfig) -> Result<Applier, String> {
     let (journal, text) = Journal::read(&config.state_dir.join("apply")).map_err(|error| chain(&error))?;
     let facts = journal.facts().clone();
     let mut shared = Shared::new(config, Supervisor::new(), journal);
-    shared.machine.is_unclaimed_host = true;
+    shared.machine.is_without_agent = true;
     shared.read_barred();
     if let Some(text) = text {
         let document = parse_document(&text).map_err(|_| "the document that its agent has stored is invalid")?;
@@ -66,7 +66,8 @@ mod tests {
 
     use super::*;
 
-    const DOCUMENT: &str = "write_files: [{path: /srv/a, content: ours}, {path: /srv, content: ours}]";
+    const DOCUMENT: &str = "write_files: [{path: /srv/a, content: ours}, {path: /srv, content: ours}]\n\
+                            muster: {version: 2, steps: [{kind: ensure, name: a, test: touch srv/tested, command: id}]}";
 
     /// Also checks that no file of the host is created or changed.
     async fn preview(setup: &str) -> HostReply {
@@ -88,7 +89,7 @@ mod tests {
     #[tokio::test]
     async fn a_host_without_an_agent_names_its_steps_and_refusals() {
         let preview = preview("").await.preview.unwrap();
-        assert_eq!(preview.steps, ["write_files[/srv/a]", "write_files[/srv]"]);
+        assert_eq!(preview.steps, ["write_files[/srv/a]", "write_files[/srv]", "ensure[a]"]);
         assert!(preview.refusals[0].message.starts_with("write_files[/srv]: "), "{preview:?}");
     }
 

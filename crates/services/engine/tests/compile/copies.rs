@@ -129,3 +129,17 @@ fn a_recipe_has_binary_files_and_many_others() {
     assert_eq!(paths, ["/srv/logo.png"]);
     assert!(document.file("/srv/pages/300").is_some());
 }
+
+#[test]
+fn a_watcher_of_a_link_depends_on_its_target_and_on_nothing_else() {
+    let folder = prepared(&format!("{SITE}; cd site; ln -s pages current; mkdir on; ln -s ../current/about.html on/a"));
+    for watched in ["on", "on/a", "current", "current/about.html"] {
+        let keys = format!("{TREE}, units: {{ web: {{ files: [/srv/site/{watched}] }} }}");
+        let hash = || rendered(&compile_group(&folder, &keys), "a-1").document.steps.last().unwrap().hash.clone();
+        let first = hash();
+        run(folder.path(), "echo more >> site/index.html");
+        assert_eq!(hash(), first, "{watched}");
+        run(folder.path(), "echo more >> site/pages/about.html");
+        assert_ne!(hash(), first, "{watched}");
+    }
+}

@@ -36,8 +36,8 @@ pub(crate) struct Machine {
     pub(super) last_order: Arc<Mutex<Option<usize>>>,
     /// No step gives these accounts and keys access.
     pub(in crate::apply) barred: Arc<Mutex<Barred>>,
-    /// Whether it is an existing host even if it has no claim yet.
-    pub(in crate::apply) is_unclaimed_host: bool,
+    /// Whether the program only previews it. It is then an existing host, which may have no claim yet.
+    pub(in crate::apply) is_without_agent: bool,
     pub(in crate::apply) content: Arc<ContentStore>,
     /// Those that have come with a preview, which stores nothing.
     pub(in crate::apply) sent_manifests: Arc<BTreeMap<ContentHash, Arc<Manifest>>>,
@@ -61,7 +61,7 @@ impl Machine {
             account_files: Arc::default(),
             last_order: Arc::default(),
             barred: Arc::default(),
-            is_unclaimed_host: false,
+            is_without_agent: false,
             warnings: Arc::default(),
             known_units: Arc::default(),
         }
@@ -77,7 +77,7 @@ impl Machine {
         Self {
             barred: Arc::clone(&self.barred),
             content: Arc::clone(&self.content),
-            is_unclaimed_host: self.is_unclaimed_host,
+            is_without_agent: self.is_without_agent,
             ..Self::new(self.root.clone(), self.node.clone())
         }
     }

@@ -3,6 +3,7 @@
 //! Until the parts of a node are merged, a copy is the first entry of `write_files` in its part, and has no content. So its
 //! path, mode and owner are rendered like those of any file.
 
+mod links;
 mod overlaps;
 mod step;
 mod texts;

@@ -7,7 +7,7 @@ use muster_cloudinit::{Pip, plain_path};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes};
 use muster_recipe::path_below;
 
-use super::{Placed, files_of, path_of};
+use super::{Placed, files_of, links, path_of};
 use crate::Compiled;
 use crate::files::READ_BYTES_MAX;
 use crate::from_recipe::pieces::PieceSource;
@@ -40,6 +40,7 @@ impl Compiled {
         if parts.iter().all(|(part, _)| part.copy.is_none()) {
             return;
         }
+        links::watch_targets(parts);
         let mut named = Named::of(parts);
         let largest = largest_trees(parts);
         let mut later = Later::default();

@@ -1,6 +1,5 @@
 //! Puts those files of a copy into the document whose text Muster needs, such as units and sudo rules.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use muster_cloudinit::content::{Content, EntryKind, INLINE_BYTES_MAX, Manifest};
@@ -9,15 +8,12 @@ use muster_doc::template::check_rendered_bytes;
 use muster_doc::{Diagnostic, Tree, codes};
 use muster_recipe::CopySource;
 
-use super::{Placed, files_of};
+use super::{Placed, files_of, links};
 use crate::Compiled;
 use crate::files::READ_BYTES_MAX;
 use crate::from_recipe::pieces::VERBATIM;
 use crate::group::Part;
 use crate::load::Verbatim;
-
-/// As many as the kernel follows for one path.
-const LINKS_MAX: usize = 40;
 
 /// A file of a copy that becomes an entry of `write_files`.
 pub(super) struct Text {
@@ -138,27 +134,7 @@ fn refusal(copy: &Placed<'_>, path: &str, reason: &str) -> Diagnostic {
 
 /// The content of the file to which a path of the tree leads, and whether it is a program.
 fn file_at(manifest: &Manifest, path: &[u8]) -> Option<(Content, bool)> {
-    let mut rest: VecDeque<&[u8]> = path.split(|byte| *byte == b'/').collect();
-    let mut names: Vec<&[u8]> = Vec::new();
-    let mut links = 0;
-    while let Some(name) = rest.pop_front() {
-        match name {
-            b"" | b"." => {}
-            b".." => names.truncate(names.len().checked_sub(1)?),
-            name => {
-                names.push(name);
-                if let EntryKind::Link(target) = &manifest.get(&names.join(&b'/'))?.kind {
-                    links += 1;
-                    if links > LINKS_MAX {
-                        return None;
-                    }
-                    names.pop();
-                    target.rsplit(|byte| *byte == b'/').for_each(|name| rest.push_front(name));
-                }
-            }
-        }
-    }
-    match manifest.get(&names.join(&b'/'))?.kind {
+    match manifest.get(&links::resolve(manifest, path)?.path)?.kind {
         EntryKind::File { content, is_program } => Some((content, is_program)),
         EntryKind::Folder | EntryKind::Link(_) => None,
     }

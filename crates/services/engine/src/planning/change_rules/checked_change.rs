@@ -225,10 +225,21 @@ impl CheckedChange {
 
     /// The paths whose validators have to run. A file may include any other one of its recipe or group.
     pub(super) fn validated_paths(&self) -> Vec<&String> {
-        let owners: BTreeSet<_> = self.changed_paths().into_iter().map(|path| self.origins.recipes.get(path)).collect();
+        let changed = self.changed_paths().into_iter().chain(self.running_copies());
+        let owners: BTreeSet<_> = changed.map(|path| self.origins.recipes.get(path)).collect();
         let deletes = !self.deleted().is_empty();
         let paths = self.origins.rules.validators.keys().filter(|_| !self.is_urgent_repair());
         paths.filter(|path| deletes || owners.contains(&self.origins.recipes.get(*path))).collect()
+    }
+
+    /// Whether a validator may read a copy that changes. The owner cannot show it one, so the node has to get it first.
+    pub(super) fn validates_copies(&self) -> bool {
+        let owners: BTreeSet<_> = self.running_copies().map(|path| self.origins.recipes.get(path)).collect();
+        self.validated_paths().into_iter().any(|path| owners.contains(&self.origins.recipes.get(path)))
+    }
+
+    fn running_copies(&self) -> impl Iterator<Item = &String> {
+        self.running().filter_map(Step::copy).map(|copy| &copy.path)
     }
 
     /// A failing node gets back what it had, and nobody is asked.

@@ -76,7 +76,7 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) async fn validate(&self, node: &mut NodeRun<'_>, mut findings: Vec<Finding>) -> Result<(), Stop> {
-        if !findings.is_empty()
+        if (!findings.is_empty() || self.change.validates_copies())
             && let Some(held) = stages::before_files(&self.change)
         {
             self.apply_without(node, held).await?;

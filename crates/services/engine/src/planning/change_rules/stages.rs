@@ -40,7 +40,8 @@ fn provides(step: &Step) -> bool {
         | Purpose::Command
         | Purpose::Software => true,
         Purpose::Service => is_early_test(step),
-        Purpose::File | Purpose::Setting | Purpose::End => false,
+        Purpose::File => step.copy().is_some(),
+        Purpose::Setting | Purpose::End => false,
     }
 }
 
@@ -48,12 +49,13 @@ fn ids<'a>(steps: impl Iterator<Item = &'a Step>) -> Held {
     steps.map(|step| step.id.to_string()).collect()
 }
 
-/// The stage that brings packages, accounts and mounts, but no file with a validator. `None` if it would bring none.
+/// The stage that brings packages, accounts, mounts and copies, but no file with a validator. `None` if it would bring none.
 pub(crate) fn before_files(change: &CheckedChange) -> Option<Held> {
     let has_commands = change.running().any(is_runcmd);
     let is_held = |step: &Step| match file_of(step) {
         Some(file) => change.origins.rules.validators.contains_key(&file.path),
         None if matches!(&step.kind, StepKind::Repository(repository) if repository.is_first) => false,
+        None if step.copy().is_some() => false,
         None if is_setup(step) => has_commands,
         // A later step may need them, unless they lead to a file that is held.
         None if let StepKind::Link(link) = &step.kind => {

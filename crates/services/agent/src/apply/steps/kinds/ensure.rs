@@ -54,7 +54,11 @@ enum Origin {
 
 #[async_trait]
 impl Applies for Ensure {
-    fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
+        // Nobody has agreed yet that commands of the file run on this host.
+        if machine.is_without_agent {
+            return Ok(unless(done.is_some(), &item(self), "its test decides whether its command runs"));
+        }
         Ok(unless(passes(machine, self)?, &item(self), FAILS))
     }
 
@@ -65,6 +69,9 @@ impl Applies for Ensure {
                 obstacles: Vec::new(),
                 notices: vec![Notice { item: item(self), effect, interrupts_work: true }],
             };
+        }
+        if machine.is_without_agent {
+            return Forecast::default();
         }
         let effect = match passes(machine, self) {
             Ok(true) => return Forecast::default(),

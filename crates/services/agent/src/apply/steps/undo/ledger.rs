@@ -47,7 +47,7 @@ impl<'a> Ledger<'a> {
     pub(crate) fn on(machine: &'a Machine) -> Self {
         let _own = FileUser::own();
         let home = machine.inside(HOME);
-        let is_existing_host = machine.is_unclaimed_host || home.join("claim.json").exists();
+        let is_existing_host = machine.is_without_agent || home.join("claim.json").exists();
         let folder = if is_existing_host { home.join("changes") } else { machine.inside(OWN_RECORDS) };
         Self { machine, folder, is_existing_host }
     }

@@ -6,7 +6,7 @@ use muster_api::content::Piece;
 use muster_api::{TrialOrder, TrialStage};
 use muster_cloudinit::content::Content;
 
-use super::{Site, document, piece};
+use super::{Site, document, existing_host, piece};
 use crate::apply::steps::content::ContentError;
 use crate::apply::tests::{Node, last};
 
@@ -110,4 +110,22 @@ async fn a_revert_has_its_content_even_if_the_store_had_lost_it() {
     assert_eq!(agent.applier.drifted().await, ["copies[/srv/site]"]);
     agent.order(TrialOrder::Close).await;
     assert_eq!(node.stored_count(), 4);
+}
+
+#[tokio::test]
+async fn the_original_of_a_host_outlasts_a_failed_step_and_an_edit() {
+    let node = existing_host();
+    node.write("srv/site/a", "theirs");
+    let agent = node.agent();
+    let site = Site::of(&[("a", "ours"), ("b", "last")]);
+    agent.send(&site).await;
+    fs_err::write(node.stored_path("last"), "LAST").unwrap();
+    assert!(last(&agent.apply(&document(&[&site], "", "")).await).starts_with("Failed"));
+    assert_eq!(node.read("srv/site/a"), "ours");
+
+    node.write("srv/site/a", "edited");
+    agent.copy_site(&site).await;
+    agent.copy_nothing().await;
+    assert_eq!(node.read("srv/site/a"), "theirs");
+    assert_eq!(node.saved("srv/site/a"), ["edited"]);
 }

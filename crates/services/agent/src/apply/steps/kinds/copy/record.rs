@@ -134,7 +134,14 @@ impl Recorded {
         for (name, entry) in std::mem::take(&mut recorded.record.pending) {
             let path = recorded.path_of(&name, &entry);
             // What cannot be read is not as the step has written it.
-            if matches!(look(&path), Ok(Some(found)) if matches!(entry.kind.is_at(&path, &found), Ok(true))) {
+            let has =
+                |kind: &Kind| matches!(look(&path), Ok(Some(found)) if matches!(kind.is_at(&path, &found), Ok(true)));
+            // Only the backup may have the host's file now, so its entry must not be forgotten.
+            let is_overwritten = || {
+                !recorded.record.entries.contains_key(&name)
+                    && entry.original().is_some_and(|original| !has(&original.kind))
+            };
+            if has(&entry.kind) || is_overwritten() {
                 recorded.record.entries.insert(name, entry);
             }
         }
