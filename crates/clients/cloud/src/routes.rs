@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Dialer, MachineState};
+use muster_provider::{Dialer, Login, MachineState};
 use muster_ssh::{Problem, Session, SshDialer, SshError, Target};
 use muster_types::MachineId;
 use parking_lot::Mutex;
@@ -176,11 +176,12 @@ impl Dialer for Routes {
         result
     }
 
-    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
+    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<Login> {
         self.listing.refresh_if_old().await.map_err(unreachable)?;
         let route = self.listing.known(machine).and_then(|found| self.to(&found));
         let route = route.ok_or_else(|| unreachable(format!("{machine} has no address")))?;
-        self.logins.log_in_anew(&self.logins.target(machine, route.address, route.through.as_deref())).await
+        self.logins.log_in_anew(&self.logins.target(machine, route.address, route.through.as_deref())).await?;
+        Ok(Login::Complete)
     }
 
     /// Security groups drop pings by default, so an answer of sshd counts instead.

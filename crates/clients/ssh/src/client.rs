@@ -175,13 +175,6 @@ impl Client {
         self.connect_within(target, Purpose::Forwarding, &[]).await
     }
 
-    /// Runs a command over connections of its own, also to the jump hosts, and without the password.
-    pub async fn log_in_anew(&self, target: &Target) -> Result<(), SshError> {
-        let client = Self::new(self.0.settings.clone());
-        let client = client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?;
-        client.connect(target).await?.run(":").await.map(drop)
-    }
-
     /// Reads the settings of `ssh` for a host. Opens no connection.
     pub async fn resolve(&self, target: &Target) -> Result<Resolved, SshError> {
         target.check().map_err(|error| SshError::new(target, Problem::UnknownName, error.to_string()))?;
@@ -214,27 +207,14 @@ impl Client {
 
     async fn log_in(&self, target: &Target, purpose: Purpose, jumps: &[Target]) -> Result<Session, SshError> {
         let resolved = self.resolve(target).await?;
-        let jump = match &resolved.jump {
-            Some(jump) => {
-                let jump = last_jump(jump, target)?;
-                let mut jumps = jumps.to_vec();
-                jumps.extend((purpose == Purpose::Forwarding).then(|| target.clone()));
-                // In a loop, a log-in would wait for itself.
-                if jumps.len() >= JUMPS_MAX || jumps.contains(&jump) {
-                    return Err(SshError::new(target, Problem::Settings, "too many jump hosts, or a loop"));
-                }
-                Some(Box::pin(self.connect_within(&jump, Purpose::Forwarding, &jumps)).await?)
-            }
-            None => None,
-        };
+        let mut jumps = jumps.to_vec();
+        jumps.extend((purpose == Purpose::Forwarding).then(|| target.clone()));
+        let jump = self.connect_last_jump(target, &resolved, jumps).await?;
         let error = match self.open_with_keys(target, purpose, jump.as_ref()).await {
             Ok(connection) => return Ok(Session::new(target, resolved, connection, jump)),
             Err(error) => error,
         };
-        if let Some(folder) = self.0.settings.refusals.as_ref().filter(|_| error.problem == Problem::Denied) {
-            // The refusal is the error to report.
-            muster_stdx::create_private_dir(folder).and_then(|()| fs_err::write(folder.join(&target.host), "")).ok();
-        }
+        self.note_refusal(target, &error);
         let Some((method, password)) =
             error.password_method().zip(self.password()).filter(|_| purpose == Purpose::Commands)
         else {
@@ -254,6 +234,29 @@ impl Client {
             }
         }
         Err(SshError::new(target, Problem::PasswordWrong, ""))
+    }
+
+    /// The session with the jump host that connects to the target, if there is one.
+    pub(crate) async fn connect_last_jump(
+        &self,
+        target: &Target,
+        resolved: &Resolved,
+        jumps: Vec<Target>,
+    ) -> Result<Option<Session>, SshError> {
+        let Some(jump) = &resolved.jump else { return Ok(None) };
+        let jump = last_jump(jump, target)?;
+        // In a loop, a log-in would wait for itself.
+        if jumps.len() >= JUMPS_MAX || jumps.contains(&jump) {
+            return Err(SshError::new(target, Problem::Settings, "too many jump hosts, or a loop"));
+        }
+        Box::pin(self.connect_within(&jump, Purpose::Forwarding, &jumps)).await.map(Some)
+    }
+
+    pub(crate) fn note_refusal(&self, target: &Target, error: &SshError) {
+        if let Some(folder) = self.0.settings.refusals.as_ref().filter(|_| error.problem == Problem::Denied) {
+            // The refusal is the error to report.
+            muster_stdx::create_private_dir(folder).and_then(|()| fs_err::write(folder.join(&target.host), "")).ok();
+        }
     }
 
     /// Does not repeat a recent refusal by an existing host: sshd and fail2ban block an address after a few.
@@ -285,14 +288,19 @@ impl Client {
         let _one = self.0.logins.acquire().await;
         let sockets = Sockets::new(self.0.folder.path());
         command.args(purpose.options());
+        self.add_route(&mut command, target, jump);
+        let limit = self.0.settings.login_timeout;
+        Box::pin(Connection::open(command, sockets, target, limit)).await
+    }
+
+    /// Adds the options of a target, which is reached through this session if it has a jump host.
+    pub(crate) fn add_route(&self, command: &mut Command, target: &Target, jump: Option<&Session>) {
         if let Some(jump) = jump {
             // Must precede the options of the target, because `ssh` uses the first value.
             command.arg("-o").arg(format!("ProxyCommand={}", jump.proxy_command()));
         }
         let direct = Target { jump: None, ..target.clone() };
         command.args(self.0.settings.options(&direct));
-        let limit = self.0.settings.login_timeout;
-        Box::pin(Connection::open(command, sockets, target, limit)).await
     }
 }
 

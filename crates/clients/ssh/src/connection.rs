@@ -85,27 +85,17 @@ impl Connection {
         let input = child.stdin.take();
         let child = parking_lot::Mutex::new(child);
         let mut connection = Self { address: None, process: None, by_password: false, child, _input: input, sockets };
-        match answer {
+        let last_output = match answer {
             Ok(Ok(line)) => {
                 connection.address = server_address(&line);
                 connection.process = line.split_whitespace().next().and_then(|number| number.parse().ok());
-                Ok(connection)
+                return Ok(connection);
             }
-            Ok(Err(greeting)) => {
-                let error = connection.error(target);
-                // 255 is the exit code of `ssh` itself; others are those of the account's shell.
-                let code = connection.child.get_mut().try_wait().ok().flatten().and_then(|status| status.code());
-                if code.is_none_or(|code| code == 255) {
-                    return Err(error);
-                }
-                let detail = if error.detail.is_empty() { greeting } else { error.detail };
-                Err(SshError::new(target, Problem::NoShell, detail))
-            }
-            Err(_) => {
-                let detail = format!("no log-in within {} s", limit.as_secs());
-                Err(SshError::new(target, Problem::Unreachable, detail))
-            }
-        }
+            Ok(Err(last_output)) => Some(last_output),
+            Err(_) => None,
+        };
+        let error = connection.error(target);
+        Err(login_error(connection.child.get_mut(), error, last_output, limit))
     }
 
     pub(crate) fn is_alive(&self) -> bool {
@@ -145,6 +135,25 @@ pub(crate) async fn first_answer(child: &mut Child) -> Result<String, String> {
     // Its error messages are complete when it has exited.
     child.wait().await.ok();
     Err(last)
+}
+
+/// Why `ssh` has not answered. `error` is what its messages say. Without a `last_output`, it has reached the time limit.
+pub(crate) fn login_error(
+    child: &mut Child,
+    error: SshError,
+    last_output: Option<String>,
+    limit: Duration,
+) -> SshError {
+    let Some(last_output) = last_output else {
+        return SshError::new(error.host, Problem::Unreachable, format!("no log-in within {} s", limit.as_secs()));
+    };
+    // 255 is the exit code of `ssh` itself; others are those of the account's shell.
+    let code = child.try_wait().ok().flatten().and_then(|status| status.code());
+    if code.is_none_or(|code| code == 255) {
+        return error;
+    }
+    let detail = if error.detail.is_empty() { last_output } else { error.detail };
+    SshError::new(error.host, Problem::NoShell, detail)
 }
 
 /// Parses `PROCESS CLIENT PORT SERVER PORT`.

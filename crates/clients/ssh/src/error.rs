@@ -100,7 +100,7 @@ const CONNECTION: [(&str, Problem); 26] = [
 ];
 
 /// Messages of programs on the host.
-const COMMAND: [(&str, Problem); 16] = [
+const COMMAND: [(&str, Problem); 19] = [
     ("incorrect password", Problem::SudoPasswordWrong),
     ("Sorry, try again", Problem::SudoPasswordWrong),
     ("a password is required", Problem::SudoPassword),
@@ -109,6 +109,9 @@ const COMMAND: [(&str, Problem); 16] = [
     ("I can't do that", Problem::SudoRefused),
     ("may not run sudo", Problem::SudoRefused),
     ("is not allowed to execute", Problem::SudoRefused),
+    ("have the setuid bit set", Problem::SudoRefused),
+    ("effective uid is not 0", Problem::SudoRefused),
+    ("account validation failure", Problem::SudoRefused),
     ("sudo: not found", Problem::NoSudo),
     ("sudo: command not found", Problem::NoSudo),
     ("No space left on device", Problem::DiskFull),

@@ -13,6 +13,8 @@ mod dialer;
 mod error;
 mod host_keys;
 pub mod install;
+mod latency;
+mod new_login;
 mod once;
 mod output;
 mod payload;

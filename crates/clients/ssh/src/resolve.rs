@@ -25,6 +25,10 @@ pub struct Resolved {
 }
 
 impl Resolved {
+    pub fn is_root(&self) -> bool {
+        self.user == "root"
+    }
+
     /// Whether a direct connection to its address may succeed.
     pub fn is_direct(&self) -> bool {
         self.jump.is_none() && !self.has_proxy_command

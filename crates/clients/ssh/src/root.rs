@@ -38,9 +38,14 @@ impl Session {
         Ok(self.refusal_of_sudo(Some(output.code), &output.stderr, Problem::SudoPassword))
     }
 
-    /// Each implementation and language has other messages, so the `usual` problem is assumed unless they name another.
     fn refusal_of_sudo(&self, code: Option<i32>, messages: &str, usual: Problem) -> SshError {
-        let (problem, detail) = Problem::of_command(messages);
-        SshError::new(self.name(), if problem == Problem::Failed && code == Some(1) { usual } else { problem }, detail)
+        let (problem, detail) = problem_of_sudo(code, messages, usual);
+        SshError::new(self.name(), problem, detail)
     }
+}
+
+/// Each implementation and language has other messages, so the `usual` problem is assumed unless they name another.
+pub(crate) fn problem_of_sudo(code: Option<i32>, messages: &str, usual: Problem) -> (Problem, String) {
+    let (problem, detail) = Problem::of_command(messages);
+    (if problem == Problem::Failed && code == Some(1) { usual } else { problem }, detail)
 }

@@ -230,6 +230,15 @@ pub trait Provider: Send + Sync {
     async fn release(&self) -> Result<(), ProviderError>;
 }
 
+/// How far a new log-in has got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Login {
+    /// It has all the rights that the provider needs.
+    Complete,
+    /// `sudo` asks for a password, which it also does if the account has no right. Only the agent can tell the two apart.
+    SudoWantsPassword,
+}
+
 /// Connects to addresses that may exist only inside the provider's network.
 #[async_trait]
 pub trait Dialer: Send + Sync {
@@ -254,9 +263,15 @@ pub trait Dialer: Send + Sync {
     /// Sends one ICMP echo and returns when the response has arrived. The caller sets the time limit.
     async fn ping(&self, address: IpAddr) -> std::io::Result<()>;
 
-    /// If the provider needs SSH to reach or repair the machine: logs in without using any open connection.
-    async fn log_in_anew(&self, _machine: &MachineId) -> std::io::Result<()> {
-        Ok(())
+    /// If the provider needs SSH to reach or repair the machine: logs in without using any open connection or any password.
+    /// On an existing host, it also becomes root.
+    async fn log_in_anew(&self, _machine: &MachineId) -> std::io::Result<Login> {
+        Ok(Login::Complete)
+    }
+
+    /// The account from which `log_in_anew` becomes root with `sudo`, if it does. Opens no connection.
+    async fn sudo_account(&self, _machine: &MachineId) -> std::io::Result<Option<String>> {
+        Ok(None)
     }
 
     /// How many connections can be opened at once without delaying each other, if opening one is expensive.

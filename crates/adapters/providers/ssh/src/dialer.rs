@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_api::AGENT_PORT;
-use muster_provider::Dialer;
-use muster_ssh::{Client, Resolved, Session, SshDialer, SshError};
+use muster_provider::{Dialer, Login};
+use muster_ssh::{Client, Resolved, Session, SshDialer, SshError, Target};
 use muster_types::{ClientToken, MachineId};
 use parking_lot::Mutex;
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
@@ -33,6 +33,8 @@ pub(crate) struct HostDialer {
     ways: Mutex<HashMap<ClientToken, HostRoute>>,
     /// Keeps the sessions open that carry connections to other ports than the agent's.
     tunnels: Mutex<HashMap<ClientToken, Session>>,
+    /// Reading the settings of `ssh` takes a process.
+    settings: Mutex<HashMap<Target, Resolved>>,
 }
 
 /// How a host is reached.
@@ -68,6 +70,7 @@ impl HostDialer {
             hosts: Mutex::default(),
             ways: Mutex::default(),
             tunnels: Mutex::default(),
+            settings: Mutex::default(),
         }
     }
 
@@ -76,6 +79,7 @@ impl HostDialer {
         self.hosts.lock().retain(|_, known| known.token != record.token);
         self.ways.lock().remove(&record.token);
         self.tunnels.lock().remove(&record.token);
+        self.settings.lock().remove(&record.target);
     }
 
     /// Another record may still have this address, which its host has lost.
@@ -124,6 +128,22 @@ impl HostDialer {
         hosts.get(&address).cloned().ok_or_else(|| {
             io::Error::new(io::ErrorKind::HostUnreachable, format!("no host of this cluster has the address {address}"))
         })
+    }
+
+    fn record_of(&self, machine: &MachineId) -> io::Result<Record> {
+        let unknown =
+            || io::Error::new(io::ErrorKind::HostUnreachable, format!("{machine} is no host of this cluster"));
+        self.records.read(machine)?.ok_or_else(unknown)
+    }
+
+    async fn resolve(&self, target: &Target) -> io::Result<Resolved> {
+        let known = self.settings.lock().get(target).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let resolved = self.client.resolve(target).await.map_err(unreachable)?;
+        self.settings.lock().insert(target.clone(), resolved.clone());
+        Ok(resolved)
     }
 
     async fn follow(&self, record: &Record, route: &Route, address: SocketAddr) -> io::Result<TcpStream> {
@@ -219,19 +239,22 @@ impl Dialer for HostDialer {
     }
 
     async fn connect_to(&self, machine: &MachineId, address: SocketAddr) -> io::Result<TcpStream> {
-        let unknown =
-            || io::Error::new(io::ErrorKind::HostUnreachable, format!("{machine} is no host of this cluster"));
-        self.connect_host(&self.records.read(machine)?.ok_or_else(unknown)?, address).await
+        self.connect_host(&self.record_of(machine)?, address).await
     }
 
-    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
-        let record = self.records.read(machine)?;
-        let record = record.ok_or_else(|| io::Error::other(format!("{machine} is no host of this cluster")))?;
-        self.client.log_in_anew(&record.target).await.map_err(unreachable)?;
-        match &self.witness {
-            Some(witness) if is_this_host(&record) => muster_ssh::witness::ask(witness).await,
-            _ => Ok(()),
+    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<Login> {
+        let record = self.record_of(machine)?;
+        let resolved = self.resolve(&record.target).await?;
+        let login = self.client.become_root_anew(&record.target, &resolved).await.map_err(unreachable)?;
+        if let Some(witness) = self.witness.as_ref().filter(|_| is_this_host(&record)) {
+            muster_ssh::witness::ask(witness).await?;
         }
+        Ok(login)
+    }
+
+    async fn sudo_account(&self, machine: &MachineId) -> io::Result<Option<String>> {
+        let resolved = self.resolve(&self.record_of(machine)?.target).await?;
+        Ok((!resolved.is_root()).then_some(resolved.user))
     }
 
     /// A command on the host is the test, because ICMP does not pass jump hosts.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
-use muster_provider::Dialer as _;
+use muster_provider::{Dialer as _, Login};
 use muster_ssh::{Problem, SshDialer, Target};
 use muster_testkit::PATIENCE;
 use muster_types::Redacted;
@@ -26,6 +26,25 @@ async fn scripts_run_whatever_the_log_in_shell_is() {
     let scripts: Vec<String> = (0..30).map(|number| format!("echo {number}")).collect();
     let texts = join_all(scripts.iter().map(async |script| session.run(script).await.unwrap().text().unwrap())).await;
     assert_eq!(texts, (0..30).map(|number| format!("{number}\n")).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_new_log_in_becomes_root_or_tells_why_not() {
+    let place = Lab::new(1, 1);
+    let anew = async |account: &str, host: &str| {
+        let target = user(account, host);
+        let resolved = place.client.resolve(&target).await.unwrap();
+        place.client.become_root_anew(&target, &resolved).await.map_err(|error| error.problem)
+    };
+    for (account, host) in [("root", "a1"), ("admin", "a1"), ("csh", "a1"), ("admin", "b1")] {
+        assert_eq!(anew(account, host).await, Ok(Login::Complete), "{account}@{host}");
+    }
+    assert_eq!(anew("asked", "a1").await, Ok(Login::SudoWantsPassword));
+    assert_eq!(anew("nobody-there", "a1").await, Err(Problem::Denied));
+
+    place.hosts.run("a1", "chmod u-s /usr/bin/sudo; usermod --shell /bin/false plain");
+    assert_eq!(anew("admin", "a1").await, Err(Problem::SudoRefused));
+    assert_eq!(anew("plain", "a1").await, Err(Problem::NoShell));
 }
 
 #[tokio::test]
