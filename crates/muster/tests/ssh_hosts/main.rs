@@ -20,6 +20,7 @@ mod guide;
 mod kept_defaults;
 mod kills;
 mod lab;
+mod lockouts;
 mod machines;
 mod operation;
 mod ports;

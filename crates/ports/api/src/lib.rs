@@ -39,7 +39,7 @@ pub use configuration::preview::{
     PREVIEW, Preview, PreviewRequest, StepRefusal,
 };
 pub use configuration::trial::{
-    TOUCHED_UNITS, TRIAL, TouchedUnit, TouchedUnits, TrialOrder, TrialRequest, TrialStage, TrialTerms,
+    HAS_LOST_SUDO, TOUCHED_UNITS, TRIAL, TouchedUnit, TouchedUnits, TrialOrder, TrialRequest, TrialStage, TrialTerms,
 };
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};

@@ -46,6 +46,12 @@ pub struct TrialTerms {
     pub checks: Vec<Redacted<String>>,
     /// The programs of `access` in recipes, which bring the former settings into force after a revert.
     pub access_programs: Vec<String>,
+    /// The node is an existing host. If it has never completed a document, a revert returns it to what it had before.
+    #[serde(default)]
+    pub is_first: bool,
+    /// The account of the confirming log-in, unless that is root. The node notes whether it may use `sudo`.
+    #[serde(default)]
+    pub sudo_account: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +68,9 @@ pub enum TrialStage {
     /// The former configuration has failed, for this reason.
     Failed(String),
 }
+
+/// Whether `TrialTerms::sudo_account` could use `sudo` when the trial began, and no longer can.
+pub const HAS_LOST_SUDO: AgentRoute<(), bool> = AgentRoute::get("the rights of its owner", "/config/trial/sudo");
 
 /// The units that the configuration on trial has started, reloaded or stopped.
 pub const TOUCHED_UNITS: AgentRoute<(), TouchedUnits> = AgentRoute::get("its units", "/config/trial/units");

@@ -16,9 +16,10 @@ use muster_api::access::{
 use muster_api::content::{BODY_BYTES_MAX, MISSING_CONTENT, Missing, MissingRequest, PUT_CONTENT, Piece};
 use muster_api::lineage::{BEGIN_RUN, BeginRun, LAST_RUN_PART, LastRun};
 use muster_api::{
-    ACCEPT_CHANGES, ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, FAILING_TESTS, KEPT_PART, Kept, KeptRequest,
-    OBSERVE, ObserveRequest, Observed, PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART, RevokeRequest, Revoked,
-    SETTLE_SHARED, SharedRequest, StatusReply, TOUCHED_UNITS, TRIAL, TouchedUnits, TrialRequest, TrialStage,
+    ACCEPT_CHANGES, ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, FAILING_TESTS, HAS_LOST_SUDO, KEPT_PART, Kept,
+    KeptRequest, OBSERVE, ObserveRequest, Observed, PREVIEW, Preview, PreviewRequest, REVOKE, REVOKED_PART,
+    RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply, TOUCHED_UNITS, TRIAL, TouchedUnits,
+    TrialRequest, TrialStage,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -71,6 +72,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(END_ACCESS.path, end_access)
         .post(TRIAL.path, order_trial)
         .get(TOUCHED_UNITS.path, touched_units)
+        .get(HAS_LOST_SUDO.path, has_lost_sudo)
         .get("/logs", logs);
     super::steps::data::routes::add(parts, &applier);
     Ok(applier)
@@ -98,7 +100,7 @@ impl StatusPart for ConfigStatus {
             self.node.usage.touch();
         }
         status.generation = self.applier.generation();
-        status.config = self.applier.state();
+        status.config = self.applier.reported_state();
         if let Some(is_protected) = self.applier.is_protected() {
             status.parts.insert(StatusReply::PROTECTED.to_owned(), is_protected.into());
         }
@@ -219,6 +221,11 @@ async fn order_trial(
 async fn touched_units(State(applier): State<Applier>) -> Result<Json<TouchedUnits>, Refusal> {
     let units = applier.shared.on_thread(Shared::touched_units).await;
     units.map(Json).map_err(|error| Refusal::from(&ApplyRefusal::Journal(error)))
+}
+
+async fn has_lost_sudo(State(applier): State<Applier>) -> Result<Json<bool>, Refusal> {
+    let has_lost = applier.shared.on_thread(Shared::has_lost_sudo).await;
+    has_lost.map(Json).map_err(|error| Refusal::from(&ApplyRefusal::Journal(error)))
 }
 
 async fn accept_changes(

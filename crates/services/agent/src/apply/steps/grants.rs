@@ -17,9 +17,9 @@ use super::accounts::{
 use super::context::Machine;
 use super::directory::{look_up, unavailable_directory};
 use super::kinds::users;
+use super::sudo::may_use_sudo;
 use super::undo::Ledger;
 use super::{StepError, files, grant_list};
-use crate::apply::subprocess;
 use crate::node::records::{self, DamagedRecords, Loss};
 
 /// The list of a node.
@@ -286,13 +286,6 @@ pub(in crate::apply) async fn expire(machine: &Machine, user: &str) -> Result<()
         accounts.shadow.set(user, SHADOW_EXPIRES, REMOVED_DAY);
     }
     accounts.save()
-}
-
-/// Blocks until sudo has answered.
-pub(super) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
-    let Some(sudo) = machine.find("sudo").filter(|_| machine.is_live()) else { return false };
-    let command = subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]);
-    subprocess::ask(command).ok().is_none_or(|finished| finished.is_success())
 }
 
 async fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {

@@ -19,6 +19,7 @@ pub(super) mod needrestart;
 mod refusals;
 mod safe_path;
 pub(super) mod services;
+mod sudo;
 pub(super) mod systemd;
 pub(crate) mod undo;
 
@@ -41,6 +42,7 @@ pub(super) use kinds::system::power_state::PowerDue;
 pub(super) use kinds::users::{ensure_authorized_keys, has_shared_keys};
 pub(super) use refusals::refusal;
 pub(crate) use safe_path::{is_guarded_folder, make_folder};
+pub(super) use sudo::SudoRight;
 
 use super::journal::StepDetails;
 

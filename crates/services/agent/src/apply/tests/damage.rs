@@ -120,6 +120,8 @@ impl Agent {
             checks: Vec::new(),
             access_programs: Vec::new(),
             login: OwnerLogin::None,
+            is_first: false,
+            sudo_account: None,
         };
         assert_eq!(self.order(TrialOrder::Begin(Box::new(terms))).await, TrialStage::Open);
     }

@@ -6,6 +6,7 @@ mod copies;
 mod crash;
 mod damage;
 mod day_two;
+mod first_trial;
 mod limits;
 mod preview;
 mod reload;

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::{Node, last, until, within, word};
 
 impl Node {
-    fn script(&self, program: &str, text: &str) {
+    pub(super) fn script(&self, program: &str, text: &str) {
         let path = format!("usr/bin/{program}");
         self.write(&path, &format!("#!/bin/sh\ncd {}\n{text}", self.root().display()));
         fs_err::set_permissions(self.root().join(path), std::fs::Permissions::from_mode(0o755)).unwrap();

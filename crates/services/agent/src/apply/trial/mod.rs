@@ -2,8 +2,11 @@
 //!
 //! The stage changes only under the lock for orders, so a confirmation and the end of the time cannot both take effect.
 
+mod first;
 mod revert;
 pub(super) mod stored;
+mod sudo;
+mod tables;
 mod units;
 mod withheld;
 
@@ -11,7 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::{ApplyRequest, ConfigPhase, TrialOrder, TrialRequest, TrialStage, TrialTerms};
+use muster_api::{ApplyRequest, ConfigPhase, ConfigState, TrialOrder, TrialRequest, TrialStage, TrialTerms};
 use muster_cloudinit::{Step, parse_document};
 
 use super::removal::List;
@@ -24,6 +27,11 @@ use stored::{Configuration, Trial};
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
 impl Applier {
+    /// For the owner, a host whose first document was reverted has none.
+    pub(super) fn reported_state(&self) -> Option<ConfigState> {
+        self.state().filter(|state| state.phase != ConfigPhase::Done || !first::is_blank(&state.hash))
+    }
+
     pub(super) async fn order_trial(&self, request: TrialRequest) -> Result<TrialStage, ApplyRefusal> {
         let shared = &self.shared;
         let trial = &shared.trial;
@@ -123,11 +131,10 @@ impl Shared {
             !has_returned && (terms.continues || stage == TrialStage::Open)
         });
 
-        if let Err(error) = self.note_units(earlier.is_some()) {
-            // The edit may be the one that repairs systemd.
-            tracing::warn!(%error, "cannot record the state of the units");
-            records::remove(&self.folder.join(stored::UNITS_FILE))?;
-        }
+        let continues = earlier.is_some();
+        let sudo_before = terms.sudo_account.as_deref().map(|account| self.sudo_before(account, earlier.as_ref()));
+        // A damaged journal may have lost a complete document.
+        let is_first = terms.is_first && !self.facts(|facts| facts.has_lost_records);
         let former = match (earlier, current) {
             (Some(earlier), _) => {
                 // A revert now takes back both edits.
@@ -136,13 +143,24 @@ impl Shared {
                 terms.checks.extend(earlier.terms.checks);
                 earlier.former
             }
-            (None, Some(current)) => {
+            (None, Some(current)) if !current.is_blank() => {
                 self.complete_content();
                 current
             }
-            (None, None) => return self.trial.close(),
+            (None, None) if !is_first => return self.trial.close(),
+            (None, _) => self.blank_configuration(&terms),
         };
-        self.trial.begin(&Trial { terms, former })
+        if former.is_blank() {
+            // A program that a revert has to keep would bring the tried settings into force.
+            terms.access_programs.clear();
+        }
+
+        if let Err(error) = self.note_units(continues, &former) {
+            // The edit may be the one that repairs systemd.
+            tracing::warn!(%error, "cannot record the state of the units");
+            records::remove(&self.folder.join(stored::UNITS_FILE))?;
+        }
+        self.trial.begin(&Trial { terms, former, sudo_before })
     }
 
     /// The steps of the document to which the node could return.
@@ -185,6 +203,6 @@ impl Shared {
             offered_sources: Vec::new(),
             lineage: None,
         };
-        Ok(Some(Configuration { request, done: facts.done.into_values().collect(), lacks_origins }))
+        Ok(Some(Configuration { request, done: facts.done.into_values().collect(), lacks_origins, tables: None }))
     }
 }

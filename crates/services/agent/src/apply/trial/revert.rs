@@ -15,8 +15,8 @@ use super::stored::Trial;
 use crate::apply::journal::Done;
 use crate::apply::progress::Run;
 use crate::apply::removal::List;
-use crate::apply::steps::holds;
 use crate::apply::steps::kinds::copy;
+use crate::apply::steps::{StepError, holds};
 use crate::apply::subprocess::run_briefly;
 use crate::apply::{ApplyRefusal, Shared};
 use crate::node::records::remove;
@@ -29,7 +29,7 @@ impl Shared {
     /// Can be repeated after a crash. Returns the stage in which the trial ends.
     pub(super) async fn revert(self: &Arc<Self>) -> TrialStage {
         let trial = match self.trial.read() {
-            Ok(Some(trial)) => trial,
+            Ok(Some(trial)) => Arc::new(trial),
             Ok(None) => return TrialStage::Absent,
             Err(error) => return TrialStage::Refused(format!("cannot read its former configuration: {error}")),
         };
@@ -38,16 +38,34 @@ impl Shared {
         };
 
         let tried = self.lock().run.clone().filter(|run| run.hash() != trial.former.request.hash);
-        if let Some(tried) = tried
-            && let Err(reason) = self.prepare_revert(&trial, &former, &tried).await
-        {
-            return TrialStage::Refused(reason);
+        let mut reopened = Ok(());
+        if let Some(tried) = tried {
+            if let Err(reason) = self.prepare_revert(&trial, &former, &tried).await {
+                return TrialStage::Refused(reason);
+            }
+            if trial.former.is_blank() {
+                let trial = Arc::clone(&trial);
+                reopened = self.restore_on_thread(move |shared| shared.reopen_host(&trial, tried.steps())).await;
+            }
         }
 
         // The firewall returns even if another step has failed.
         let applied = Box::pin(self.restore_steps_and_units(&trial, &former)).await;
         let opened = restore_access(&trial.terms.access_programs).await;
-        applied.and(opened).map_or_else(TrialStage::Failed, |()| TrialStage::Reverted)
+        let complete_firewall = move |shared: &Self| {
+            let tables = trial.former.tables.as_ref();
+            tables.map_or(Ok(()), |tables| tables.restore_missing(&shared.machine, &shared.scratch))
+        };
+        let completed = self.restore_on_thread(complete_firewall).await;
+        applied.and(reopened).and(opened).and(completed).map_or_else(TrialStage::Failed, |()| TrialStage::Reverted)
+    }
+
+    async fn restore_on_thread(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<(), StepError> + Send + 'static,
+    ) -> Result<(), String> {
+        let result = self.on_thread(move |shared| Ok(work(shared))).await;
+        result.map_err(|error| error.to_string())?.map_err(|error| error.one_line())
     }
 
     async fn restore_steps_and_units(self: &Arc<Self>, trial: &Trial, former: &CloudConfig) -> Result<(), String> {

@@ -7,7 +7,9 @@ use muster_api::{ApplyRequest, TrialStage, TrialTerms};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::tables::Tables;
 use crate::apply::journal::Done;
+use crate::apply::steps::SudoRight;
 use crate::node::records::{self, Loss, remove};
 
 const TRIAL_FILE: &str = "trial.json";
@@ -19,6 +21,8 @@ pub(super) const UNITS_FILE: &str = "trial-units.json";
 pub(super) struct Trial {
     pub(super) terms: TrialTerms,
     pub(super) former: Configuration,
+    /// The right of `TrialTerms::sudo_account`.
+    pub(super) sudo_before: Option<SudoRight>,
 }
 
 /// A document with everything that is needed to apply it again.
@@ -29,6 +33,14 @@ pub(super) struct Configuration {
     /// The node had lost the origins of the document, so the request has only those of its data.
     #[serde(default)]
     pub(super) lacks_origins: bool,
+    /// The firewall of a host that had no document.
+    pub(super) tables: Option<Tables>,
+}
+
+impl Configuration {
+    pub(super) fn is_blank(&self) -> bool {
+        super::first::is_blank(&self.request.hash)
+    }
 }
 
 #[derive(Debug)]

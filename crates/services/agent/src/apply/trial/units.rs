@@ -5,9 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use muster_api::{TouchedUnit, TouchedUnits, TrialStage};
+use muster_types::host_facts::UNIT_FOLDERS;
 use serde::{Deserialize, Serialize};
 
-use super::stored::UNITS_FILE;
+use super::stored::{Configuration, UNITS_FILE};
 use crate::apply::Shared;
 use crate::apply::steps::{Machine, systemd};
 use crate::node::records::{self, Loss};
@@ -27,6 +28,9 @@ struct Record {
     touched: BTreeSet<String>,
     /// False while a document is being applied.
     is_complete: bool,
+    /// The unit files of a host before its first document. No package of that document has brought them.
+    #[serde(default)]
+    of_host: BTreeSet<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +60,7 @@ impl State {
 
 impl Shared {
     /// A trial that continues an earlier one keeps the first state of the units which that has touched.
-    pub(super) fn note_units(&self, continues: bool) -> io::Result<()> {
+    pub(super) fn note_units(&self, continues: bool, former: &Configuration) -> io::Result<()> {
         if !self.machine.has_systemd() {
             return Ok(());
         }
@@ -64,7 +68,8 @@ impl Shared {
         let mut before = states(&self.machine, &ALL)?;
         before.retain(|name, _| !earlier.touched.contains(name));
         before.extend(earlier.before.extract_if(.., |name, _| earlier.touched.contains(name)));
-        self.write_unit_record(&Record { before, touched: earlier.touched, is_complete: false })
+        let of_host = if former.is_blank() && !continues { unit_files(&self.machine)? } else { earlier.of_host };
+        self.write_unit_record(&Record { before, touched: earlier.touched, is_complete: false, of_host })
     }
 
     /// Runs at the end of a document. A unit that did not run before counts only if the document names it: packages bring
@@ -114,12 +119,13 @@ impl Shared {
     }
 
     /// Lets the former configuration start the units whose start limits or ports the edit has used up. With `may_stop`, it stops
-    /// what the edit has started.
+    /// what the edit has started. It always stops the host's own units that a first document has started.
     pub(super) fn release_units(&self, may_stop: bool) -> io::Result<()> {
         self.note_touched_units()?;
         let record = self.unit_record()?.unwrap_or_default();
         for (name, now) in states(&self.machine, &record.touched.iter().map(String::as_str).collect::<Vec<_>>())? {
             let before = record.before.get(&name).cloned().unwrap_or_default();
+            let may_stop = may_stop || record.of_host.contains(&name);
             let is_started = may_stop && matches!(before.activity.as_str(), "" | "inactive") && !before.is_enabled;
             let orders = [
                 ("disable", is_started && now.is_enabled),
@@ -172,6 +178,16 @@ impl Shared {
     fn write_unit_record(&self, record: &Record) -> io::Result<()> {
         records::write(&self.folder.join(UNITS_FILE), record)
     }
+}
+
+fn unit_files(machine: &Machine) -> io::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for folder in UNIT_FOLDERS.into_iter().map(|folder| machine.inside(folder)).filter(|folder| folder.is_dir()) {
+        for entry in fs_err::read_dir(folder)? {
+            names.extend(entry?.file_name().into_string().ok());
+        }
+    }
+    Ok(names)
 }
 
 /// Leaves out the units that come and go by themselves, those of Muster's services, and those that do not exist.

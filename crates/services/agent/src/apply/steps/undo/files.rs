@@ -243,15 +243,21 @@ impl Ledger<'_> {
 
     /// Returns a text that says where the backup is now, if there is one.
     pub(super) fn save_original(&self, file: &FileChange) -> Result<Option<String>, StepError> {
+        let Some(backup) = self.original_of(file)? else { return Ok(None) };
+        let saved = self.save(&file.path, &backup)?;
+        Ok(Some(format!("the version from before the cluster is {}", saved.display())))
+    }
+
+    /// What a file had before the cluster replaced all of its content.
+    pub(in crate::apply) fn original_content(&self, path: &Path) -> Result<Option<Vec<u8>>, StepError> {
+        self.file(path)?.map_or(Ok(None), |file| self.original_of(&file))
+    }
+
+    fn original_of(&self, file: &FileChange) -> Result<Option<Vec<u8>>, StepError> {
         if file.original.is_none() || file.written.is_none() {
             return Ok(None);
         }
-        let backup = self.backup(&file.key())?;
-        if !file.is_original(&backup) {
-            return Ok(None);
-        }
-        let saved = self.save(&file.path, &backup)?;
-        Ok(Some(format!("the version from before the cluster is {}", saved.display())))
+        Ok(Some(self.backup(&file.key())?).filter(|backup| file.is_original(backup)))
     }
 
     /// The newest addition has taken the place of the one with this digest.
