@@ -231,6 +231,14 @@ const LIBVIRT: Need = Need {
     why: "runs the machines of the plug-in for libvirt",
 };
 
+/// Unpacked for a benchmark. An installation would enable its daemons on this machine.
+const CFENGINE: Need = Need {
+    program: "cf-runagent",
+    package: "cfengine3 libpromises3 liblmdb0 libpcre3 libyaml-0-2 libxml2 libicu72 libvirt0 libapparmor1 libcurl3-gnutls \
+              libnl-3-200 libnuma1 libssh-4 libssh2-1 libyajl2",
+    why: "is compared with `up`",
+};
+
 /// It uses the libraries of the emulator for x86-64.
 const QEMU_ARM: Need = Need { program: "qemu-system-aarch64", package: "qemu-system-arm", why: "emulates arm64" };
 
@@ -248,6 +256,10 @@ pub(super) fn missing_for_tests(areas: &[Area]) -> Vec<Missing> {
 
 pub(super) fn missing_for_soaks() -> Vec<Missing> {
     [&LIBVIRT, &QEMU_ARM].into_iter().filter_map(to_unpack).collect()
+}
+
+pub(super) fn missing_cfengine() -> Option<Missing> {
+    to_unpack(&CFENGINE)
 }
 
 pub(super) fn missing_for_lints() -> [Option<Missing>; 2] {

@@ -53,6 +53,11 @@ pub fn for_soaks() -> Result<()> {
     install_all(debian::missing_for_soaks())
 }
 
+/// Unpacks `cfengine3` into `target/tools`.
+pub fn cfengine() -> Result<()> {
+    install_all(debian::missing_cfengine().into_iter().collect())
+}
+
 pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
     let mut missing = debian::missing_for_tests(areas);
     missing.extend(NEXTEST.missing());

@@ -1,4 +1,4 @@
-//! Measures one job on existing hosts, files and accounts, with `up`, `play`, pyinfra, and Ansible with Mitogen.
+//! Measures one job on existing hosts, files and accounts, with `up`, `play`, pyinfra, Ansible with Mitogen, and `cfengine3`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,6 +11,7 @@ use xtask::out::say;
 use xtask::setup;
 
 use super::Lab;
+use super::cfengine::{self, RUN_AGENTS};
 use crate::bench::measure::{median, milliseconds};
 use crate::bench::tasks::interpreter;
 
@@ -52,21 +53,28 @@ const METHOD: &str = "Method: each run of a tool gets new hosts with a real sshd
     turns, and the files and accounts are read back after each step. The first `up` also sends the program, and starts and enrols the \
     agents. Its edit is a rollout with a health check; the peers change all hosts at once, and check nothing. pyinfra 3.10 skips its \
     search for changes (`-y`). Ansible 2.18 has Mitogen 0.3.54 without compression and a fork for each host, and neither gathers facts nor searches for \
-    Python. With a reload, the first node is watched for five seconds. For the example, the peers log in as root to the hosts that `up` has \
-    configured, and run a trivial command for downloads, repositories, holds and masks.\n\nAims: 3, 15 and 100 times as fast as the faster peer for the first run, an edit and no change; 30 MiB.";
+    Python. CFEngine 3.21 is installed beforehand, and `cf-serverd` runs on each host. `cf-runagent --background` starts all agents \
+    at once, without locks or a splay time. Each fetches the job from a hub and applies it in one run, with a minimal policy in place \
+    of the standard one, and creates no homes. With a reload, the first node is watched for five seconds. For the example, the peers log in as root to the hosts that `up` has \
+    configured, and run a trivial command for downloads, repositories, holds and masks.\n\nAims: 3, 15 and 100 times as fast as the faster of pyinfra and Ansible for the first run, an edit and no change; \
+    an edit 3 times as fast as CFEngine; 30 MiB.";
 const PLAY_METHOD: &str = "Method: the first run of the playbook of [configure](#configure), with the same Ansible and settings. The \
     agents run already. Without Mitogen, it is measured once.\n\nAim: as fast as Ansible with Mitogen.";
 
 pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
     setup::ensure()?;
     interpreter("configure-1", &LIBRARIES)?;
+    setup::cfengine()?;
     let site = site(args, program)?;
-    let [own, pyinfra, mitogen] = medians(args, program, [UP, PYINFRA, MITOGEN], STEPS.len())?;
+    let [own, pyinfra, mitogen, agents] = medians(args, program, [UP, PYINFRA, MITOGEN, RUN_AGENTS], STEPS.len())?;
     let mut text = args.title()
-        + "| | `muster up` | pyinfra | Ansible with Mitogen | faster peer / muster |\n|---|--:|--:|--:|--:|\n";
+        + "| | `muster up` | pyinfra | Ansible with Mitogen | faster of these / muster | CFEngine | CFEngine / muster |\n\
+           |---|--:|--:|--:|--:|--:|--:|\n";
     for (step, (name, _)) in STEPS.iter().enumerate() {
         let times = [own[step], pyinfra[step], mitogen[step]].map(milliseconds).join(" | ");
-        writeln!(text, "| {name} | {times} | {:.1} |", pyinfra[step].min(mitogen[step]).div_duration_f64(own[step]))?;
+        let ratio = pyinfra[step].min(mitogen[step]).div_duration_f64(own[step]);
+        let of_cfengine = format!("{} | {:.1}", milliseconds(agents[step]), agents[step].div_duration_f64(own[step]));
+        writeln!(text, "| {name} | {times} | {ratio:.1} | {of_cfengine} |")?;
     }
     Ok(format!("{text}{site}\n{METHOD}"))
 }
@@ -104,6 +112,9 @@ fn measure(args: &Args, program: &Path, line: &str, steps: usize) -> Result<Vec<
     let shell = shell_with_peers(&lab, args.hosts)?;
     if [PLAY, PLAIN_PLAY].contains(&line) {
         lab.up(args.hosts);
+    }
+    if line == RUN_AGENTS {
+        cfengine::start_servers(&lab, args.hosts)?;
     }
 
     let mut times = Vec::new();
@@ -167,7 +178,7 @@ fn site(args: &Args, program: &Path) -> Result<String> {
     let times = [own, pyinfra, mitogen].map(milliseconds).join(" | ");
     let ratio = pyinfra.min(mitogen).div_duration_f64(own);
     Ok(format!(
-        "| the example `intranet` on {SITE_HOSTS} used hosts, without changes | {times} | {ratio:.1} |\n\nThe agent's peak of memory for that site is {} MiB.\n",
+        "| the example `intranet` on {SITE_HOSTS} used hosts, without changes | {times} | {ratio:.1} | | |\n\nThe agent's peak of memory for that site is {} MiB.\n",
         peak.trim()
     ))
 }
@@ -192,6 +203,9 @@ impl Args {
         }
         tasks.extend(ACCOUNTS.map(|name| json!({ "user": { "name": name } })));
         deploy.extend(ACCOUNTS.map(|name| format!("server.user(user={name:?}, create_home=True)")));
+
+        let reloads = Vec::from_iter((first == RELOADED).then_some("/usr/bin/true"));
+        cfengine::publish(lab, &json!({ "files": files, "accounts": ACCOUNTS, "reloads": reloads }));
 
         let mut group = json!({
             "hosts": [format!("a[1-{}]", self.hosts)],

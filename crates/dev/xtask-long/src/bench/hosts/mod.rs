@@ -1,6 +1,7 @@
 //! Measures existing hosts: a command on all of them, compared with other parallel shells, and the time of `up`.
 
 pub(super) mod backups;
+mod cfengine;
 pub(super) mod conditions;
 pub(super) mod configure;
 pub(super) mod team;
