@@ -9,6 +9,7 @@ mod delay;
 mod holder;
 mod member;
 mod message;
+pub mod operator;
 mod pair;
 mod placement;
 mod promises;
