@@ -79,6 +79,8 @@ set_partitions() {
   done
 }
 
+# Neither a daemon nor a command of Slurm works without it, and its own reload runs only for a new key.
+systemctl start munge
 [ "$1" = slurmd ] || wait_for_conversion
 [ "$1" != conversion ] || exit 0
 if [ "$1" = slurmdbd ]; then echo "starting slurmdbd; after an update of Slurm, it first converts its database"; fi

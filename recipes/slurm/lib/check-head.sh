@@ -11,6 +11,8 @@ with_includes "$old/slurm.conf" > "$work/old"
 
 changes() { ! cmp -s "$MUSTER_OLD/vars/$1" "$MUSTER_NEW/vars/$1"; }
 changes_setting() { [ "$(setting "$1" < "$work/old")" != "$(setting "$1" < "$work/new")" ]; }
+# Without munge, a daemon cannot be asked. That must not stop the edit, whose run starts munge again.
+answers() { systemctl is-active --quiet "$1" && systemctl is-active --quiet munge; }
 
 reject() {
   said=$(sed -n 's/^.*\(error\|fatal\): //p' "$work/log" | grep -viE 'MailProg|state |more than once|pmix|accounting|SlurmDBD' | tail -n 3)
@@ -59,7 +61,7 @@ check_files() {
     if starts old; then echo "$refusal"; exit 0; fi
   fi
 
-  systemctl is-active --quiet slurmdbd && [ "$MUSTER_REASON" = change ] || return 0
+  answers slurmdbd && [ "$MUSTER_REASON" = change ] || return 0
   sed -n 's/^ *PartitionName=.* QOS="\{0,1\}\([^ "]*\).*/\1/Ip' "$work/new" | while read -r qos; do
     known=$(sacctmgr -nP show qos "$qos" format=name)
     [ -n "$known" ] || echo "refuse: a partition names the QOS $qos; create it first with \`sacctmgr add qos\`"
@@ -72,7 +74,7 @@ name_jobs() {
   shift 2
   if [ "$is_running" = no ]; then
     # An edit that keeps slurmctld from starting has to be reverted, and has started no job.
-    [ "$MUSTER_REASON" = revert ] || echo "interrupts_work:${text#*:}, which slurmctld cannot list, since it does not run"
+    [ "$MUSTER_REASON" = revert ] || echo "interrupts_work:${text#*:}, which slurmctld cannot list, since it or munge does not run"
     return 0
   fi
   jobs=$(squeue -h -a -O ArrayJobID:20,tres-alloc:500 "$@")
@@ -182,7 +184,7 @@ if [ -s "$working" ]; then
   with_reachable_head "$working" > "$SLURM_CONF"
 fi
 is_running=no
-if systemctl is-active --quiet slurmctld; then is_running=yes; fi
+if answers slurmctld; then is_running=yes; fi
 restarts=$(grep -E '^/etc/slurm/(slurm|cgroup|gres)\.conf$' "$MUSTER_CHANGED") || true
 
 if [ -n "$restarts" ] && [ "$MUSTER_REASON" != revert ]; then check_files; fi

@@ -97,6 +97,20 @@ fn research_hosts_move_to_another_group_in_one_run() {
     site.muster("plan --detailed-exitcode").success();
 }
 
+#[test]
+#[ignore = "soak slurm"]
+fn research_an_edit_repairs_a_head_whose_munge_is_stopped() {
+    let site = Site::on_sandbox_nodes();
+    site.up(&Site::file()).success();
+    site.hosts.run("n-1", "systemctl stop munge");
+
+    site.write(&with_vars(&Site::file(), "extra_conf: MaxArraySize=77"));
+    site.muster("up --yes").success();
+    site.until("scontrol show config | grep MaxArraySize", "MaxArraySize = 77");
+    assert_eq!(site.student("srun -I60 echo works"), "works\n");
+    site.muster("plan --detailed-exitcode").success();
+}
+
 /// Makes apt offer an empty package in this version, and no others.
 fn offer(site: &Site, package: &str, version: &str) {
     let script = format!(
