@@ -11,7 +11,7 @@ mod plan;
 mod planner;
 mod resource;
 mod risk;
-mod rollout;
+pub mod rollout;
 mod text;
 mod turns;
 

@@ -1,4 +1,4 @@
-//! Decides when a node may change. A task asks for a turn, waits in one queue, and ends its turn. Pure.
+//! Limits how many nodes change at once, with or without a rollout. A task asks for a turn, waits in one queue, and ends its turn. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,6 @@ use muster_types::{GroupName, NodeName};
 /// What a task waits for. Each value is a queue, which is served in the order of the requests.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Turn {
-    /// Begins when all nodes of the group's earlier batches have finished.
-    Batch(GroupName, usize),
-    /// Begins when the nodes of all batches have finished.
-    Judgement,
-    /// Begins when the batches have been judged.
-    Removal,
     /// Any change of an existing node; `--batch` limits their number.
     Change,
     /// A working node is out of service. A quorum has one at a time.
@@ -22,8 +16,6 @@ pub enum Turn {
     Configuration(GroupName),
     /// Settings that could lock the owner out: one node of the cluster at a time, until one of the group has passed.
     Access(GroupName),
-    /// A rollback: one node of the group at a time, until one has passed.
-    Rollback(GroupName),
     /// Begins when all nodes of a set that changes together have ended this phase.
     Together { set: usize, phase: u8 },
 }
@@ -31,7 +23,6 @@ pub enum Turn {
 /// What the plan says about the order of one round of a run.
 #[derive(Debug, Clone, Default)]
 pub struct TurnRules {
-    pub batches: BTreeMap<GroupName, Vec<Vec<NodeName>>>,
     pub changes_max: Option<usize>,
     /// The groups with `one_at_a_time`.
     pub quorums: BTreeSet<GroupName>,
@@ -46,41 +37,21 @@ pub struct Ticket(u64);
 #[derive(Debug, Default)]
 pub struct Turns {
     rules: TurnRules,
-    places: BTreeMap<NodeName, (GroupName, usize)>,
-    /// The nodes that have not finished, by group and batch.
-    unfinished: BTreeMap<GroupName, BTreeSet<(usize, NodeName)>>,
     waiting: BTreeMap<Turn, BTreeSet<Ticket>>,
     running: BTreeMap<Turn, BTreeSet<Ticket>>,
     passed: BTreeSet<Turn>,
     /// The first failure in each queue.
     failures: BTreeMap<Turn, NodeName>,
-    has_succeeded: Option<bool>,
     tickets: u64,
 }
 
 impl Turns {
     pub fn new(rules: TurnRules) -> Self {
-        let mut turns = Self::default();
-        for (group, batches) in &rules.batches {
-            for (index, batch) in batches.iter().enumerate() {
-                turns.places.extend(batch.iter().map(|node| (node.clone(), (group.clone(), index))));
-                turns
-                    .unfinished
-                    .entry(group.clone())
-                    .or_default()
-                    .extend(batch.iter().map(|node| (index, node.clone())));
-            }
-        }
-        Self { rules, ..turns }
+        Self { rules, ..Self::default() }
     }
 
     pub fn rules(&self) -> &TurnRules {
         &self.rules
-    }
-
-    /// Zero for a node that is in no batch, and so does not wait.
-    pub fn batch_of(&self, node: &NodeName) -> usize {
-        self.places.get(node).map_or(0, |(_, index)| *index)
     }
 
     pub fn ask(&mut self, turn: Turn) -> Ticket {
@@ -96,20 +67,11 @@ impl Turns {
         }
     }
 
-    /// The node is ready, has failed or was skipped.
-    pub fn finish(&mut self, node: &NodeName) {
-        if let Some((group, index)) = self.places.get(node)
-            && let Some(unfinished) = self.unfinished.get_mut(group)
-        {
-            unfinished.remove(&(*index, node.clone()));
-        }
-    }
-
     pub fn pass(&mut self, turn: Turn) {
         self.passed.insert(turn);
     }
 
-    pub fn has_passed(&self, turn: &Turn) -> bool {
+    fn has_passed(&self, turn: &Turn) -> bool {
         self.passed.contains(turn)
     }
 
@@ -128,16 +90,8 @@ impl Turns {
             Turn::Access(_) => {
                 self.failures.iter().find(|(turn, _)| matches!(turn, Turn::Access(_))).map(|(_, node)| node)
             }
-            _ => self.failures.get(turn),
+            Turn::Together { .. } => self.failures.get(turn),
         }
-    }
-
-    pub fn conclude(&mut self, has_succeeded: bool) {
-        self.has_succeeded = Some(has_succeeded);
-    }
-
-    pub fn has_succeeded(&self) -> bool {
-        self.has_succeeded == Some(true)
     }
 
     /// Begins all turns that may begin now, and returns their tickets.
@@ -161,16 +115,11 @@ impl Turns {
         let all_if = |holds: bool| if holds { waiting } else { 0 };
         let up_to = |most: usize| most.saturating_sub(self.running.get(turn).map_or(0, BTreeSet::len));
         match turn {
-            Turn::Batch(group, index) => {
-                all_if(self.unfinished.get(group).and_then(BTreeSet::first).is_none_or(|(first, _)| first >= index))
-            }
-            Turn::Judgement => all_if(self.unfinished.values().all(BTreeSet::is_empty)),
-            Turn::Removal => all_if(self.has_succeeded.is_some()),
             Turn::Change => self.rules.changes_max.map_or(waiting, up_to),
             Turn::Outage(group) | Turn::Configuration(group) if self.rules.quorums.contains(group) => up_to(1),
             Turn::Access(_) if self.tries_access() => 0,
-            Turn::Access(_) | Turn::Rollback(_) if !self.has_passed(turn) => up_to(1),
-            Turn::Outage(_) | Turn::Configuration(_) | Turn::Access(_) | Turn::Rollback(_) => waiting,
+            Turn::Access(_) if !self.has_passed(turn) => up_to(1),
+            Turn::Outage(_) | Turn::Configuration(_) | Turn::Access(_) => waiting,
             Turn::Together { set, .. } => all_if(waiting == self.rules.set_sizes[*set]),
         }
     }
@@ -195,25 +144,9 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_waits_for_all_earlier_ones_and_removals_for_the_judgement() {
-        let batches = [(group("web"), vec![vec![node(1)], vec![node(2)], vec![node(3)]])].into();
-        let mut turns = Turns::new(TurnRules { batches, ..TurnRules::default() });
-        let [third, judgement, removal] =
-            [Turn::Batch(group("web"), 2), Turn::Judgement, Turn::Removal].map(|turn| turns.ask(turn));
-        for (finished, begun) in [(2, vec![]), (1, vec![third]), (3, vec![judgement])] {
-            turns.finish(&node(finished));
-            assert_eq!(turns.advance(), begun);
-        }
-        turns.conclude(false);
-        assert_eq!(turns.advance(), [removal]);
-    }
-
-    #[test]
     fn limited_turns_come_in_order_and_tell_of_a_failure() {
         let web = || group("web");
-        for turn in
-            [Turn::Change, Turn::Outage(web()), Turn::Configuration(web()), Turn::Access(web()), Turn::Rollback(web())]
-        {
+        for turn in [Turn::Change, Turn::Outage(web()), Turn::Configuration(web()), Turn::Access(web())] {
             let mut turns =
                 Turns::new(TurnRules { changes_max: Some(1), quorums: [web()].into(), ..TurnRules::default() });
             let [first, cancelled, third, _] = [(); 4].map(|()| turns.ask(turn.clone()));

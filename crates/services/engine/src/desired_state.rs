@@ -7,6 +7,7 @@ use std::sync::Arc;
 use muster_api::certificates::CertificateDefinition;
 use muster_doc::{Diagnostic, Tree};
 use muster_provider::Publication;
+use muster_spec::RolloutSpec;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
@@ -35,6 +36,10 @@ pub trait DesiredState: Send + Sync {
     /// Whether it is an earlier version to which the cluster returns.
     fn is_rollback(&self) -> bool {
         false
+    }
+
+    fn rollout(&self, _group: &GroupName) -> RolloutSpec {
+        RolloutSpec::new(true)
     }
 
     /// The file's settings for a provider, as YAML. With them, the provider can be opened again without the file.
@@ -115,6 +120,10 @@ impl DesiredState for Compiled {
 
     fn is_rollback(&self) -> bool {
         self.is_rollback
+    }
+
+    fn rollout(&self, group: &GroupName) -> RolloutSpec {
+        self.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(true))
     }
 
     fn settings(&self, provider: &str) -> Option<String> {

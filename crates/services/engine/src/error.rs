@@ -1,7 +1,7 @@
 //! Defines errors that abort a whole run. A failure of one node is a [`crate::run::fault::Fault`].
 
 use muster_doc::Diagnostic;
-use muster_plan::Plan;
+use muster_plan::{Action, Plan, Verb};
 use muster_provider::ProviderError;
 use muster_store::{Lease, StoreError};
 use muster_types::{ClusterName, NodeName, Timestamp, fold_names};
@@ -92,6 +92,7 @@ impl EngineError {
         let restorable =
             plan.changes().iter().filter(|change| change.is_restorable).filter_map(|change| change.node.as_ref());
         let restorable = fold_names(restorable.filter(|node| nodes.contains(node)).map(NodeName::as_str));
+        let way_around = way_around(plan, &nodes);
         let nodes = fold_names(nodes.iter().map(NodeName::as_str));
         let condition = if restorable.is_empty() {
             "if you have a backup or do not need it".to_owned()
@@ -100,7 +101,7 @@ impl EngineError {
         };
         Self::DataAtRisk {
             message: format!("data on {nodes} could be lost, so nothing was changed:\n  {}", lines.join("\n  ")),
-            hint: format!("{condition}, add `--allow-destroy={nodes}`"),
+            hint: format!("{condition}, add `--allow-destroy={nodes}`{way_around}"),
         }
     }
 
@@ -170,5 +171,42 @@ impl EngineError {
             }
             source => Self::Store { operation, source: Box::new(source) },
         }
+    }
+}
+
+/// The end of a hint for a refusal because of these nodes. Empty if the plan changes no others.
+pub(crate) fn way_around(plan: &Plan, nodes: &[NodeName]) -> String {
+    let is_other = |action: &Action| action.verb != Verb::Keep && !action.follows && !nodes.contains(&action.node);
+    if !plan.actions().iter().any(is_other) {
+        return String::new();
+    }
+    let excluded: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
+    format!("; `muster up --limit '!{}'` changes only the other nodes", excluded.join("!"))
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_plan::{ResourceChange, ResourceVerb};
+    use muster_types::ResourceKind;
+
+    use super::*;
+
+    fn hint(changed: &[&str], with_lost_data: &[&str]) -> String {
+        let names = |names: &[&str]| -> Vec<NodeName> { names.iter().map(|name| name.parse().unwrap()).collect() };
+        let action = |node: &NodeName| Action::new(Verb::Remove, node, node.group(), String::new());
+        let loss = |node: &NodeName| {
+            ResourceChange::new(ResourceVerb::Remove, ResourceKind::Data, "homes", "it is gone")
+                .destroying_data_of(node)
+        };
+        let plan = Plan::of_removal("lab".parse().unwrap(), String::new(), names(changed).iter().map(action).collect());
+        EngineError::protected(&plan.with_changes(names(with_lost_data).iter().map(loss)), names(with_lost_data)).hint()
+    }
+
+    #[test]
+    fn a_refusal_for_lost_data_says_how_to_change_the_other_nodes() {
+        let all = ["db-1", "db-2", "web-1"];
+        assert!(hint(&all, &["db-1"]).ends_with("; `muster up --limit '!db-1'` changes only the other nodes"));
+        assert!(hint(&all, &["db-1", "db-2"]).contains("--limit '!db-1!db-2'"));
+        assert!(hint(&["db-1"], &["db-1"]).ends_with("add `--allow-destroy=db-1`"));
     }
 }

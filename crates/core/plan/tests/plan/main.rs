@@ -6,6 +6,7 @@ mod fixture;
 mod heal;
 mod losses;
 mod model;
+mod rollout;
 
 #[test]
 fn plans_are_as_snapshot() {

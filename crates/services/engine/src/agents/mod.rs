@@ -4,3 +4,4 @@ pub(crate) mod link;
 pub(crate) mod ping;
 pub(crate) mod script;
 pub(crate) mod transport;
+pub(crate) mod trial;

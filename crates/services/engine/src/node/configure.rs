@@ -22,18 +22,15 @@ use crate::inspect::{protection, systems};
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::context::{NodeRun, Source};
-use crate::node::executed_commands::{Rendering, as_run, record_ran_as};
+use crate::node::executed_commands::{Rendering, as_run};
 use crate::node::from_owner::{downloads, packages};
 use crate::node::name_list::some;
 use crate::node::volumes::presence;
-use crate::node::{checks, content, owner_tasks, turns};
-use crate::planning::change_rules::gate;
+use crate::node::{checks, content, turns};
 use crate::planning::edits::change::EDITED_COMMANDS;
 use crate::recovery::lineage;
-use crate::resources::backups::restore::NodeRestore;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
-use crate::run::rollout::node::begin_trial;
 use crate::run::stragglers::Straggler;
 use crate::stored::{self, Applied};
 
@@ -83,69 +80,8 @@ pub(crate) async fn restore(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     become_healthy(node, &link, &rendered).await
 }
 
-/// Applies the configuration and runs the checks.
-pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
-    check_system(node).await?;
-    turns::wait_for_lower_numbers(node).await;
-    let (version, rendered) = render(node).await?;
-    let _turn = turns::configuration_turn(node).await;
-    let _slot = node.run.agent_slots.acquire().await;
-    node.enter(Phase::Configuring, "").await;
-    let link = node.link()?;
-    let restore = NodeRestore::pending(node)?;
-    Box::pin(presence::require_data(node, &rendered)).await?;
-    Box::pin(gate::pass(node, &link, &rendered)).await?;
-    let mut load_has_begun = false;
-    if let Some(restore) = &restore {
-        // Its units must not start on empty places.
-        node.tally.has_staged = true;
-        Box::pin(restore.hold_units(node)).await?;
-        Box::pin(apply(node, &link, &NodeRestore::without_units(&rendered), Reloads::IfChanged)).await?;
-        load_has_begun = Box::pin(restore.put_files(node)).await?;
-    }
-    let begun = Instant::now();
-    apply(node, &link, &rendered, Reloads::IfChanged).await?;
-    if let Some(restore) = &restore {
-        // `load` needs running software. Afterwards, the checks may fail until the reloads have run.
-        if node.record.document_hash.is_none() && !load_has_begun {
-            checks::run_checks(node, &link, &rendered).await?;
-        }
-        Box::pin(restore.load(node)).await?;
-        // The accounts and passwords of the file take the place of the restored ones.
-        Box::pin(apply(node, &link, &rendered, Reloads::Always)).await?;
-        Box::pin(restore.finish(node)).await?;
-    } else if checks::needs_reload(node) {
-        // The first run has restored missing files and services, which commands such as `systemctl reload` need.
-        apply(node, &link, &rendered, Reloads::Always).await?;
-    }
-    if node.tally.applied == 0 {
-        node.run.pace.done(&node.action.group, begun.elapsed());
-    }
-    node.tally.applied += 1;
-    owner_tasks::record_survey(node);
-    // An edited command that was left out may get its former text back.
-    if node.outdated.is_empty() {
-        let (desired_state, name) = (node.run.desired_state, node.name().clone());
-        let record =
-            |members: &Members| record_ran_as(Rendering { desired_state, node: &name, members }, &mut node.record);
-        node.run.state.with_members(record);
-    }
-    let is_edit = node.record.document_hash.as_ref().is_some_and(|hash| hash != rendered.document.hash());
-    stored::set_applied(&mut node.record, &rendered.document);
-    if is_edit {
-        // The plan of an edit names the reloads that run, also if its steps find nothing to change.
-        checks::run_checks(node, &link, &rendered).await?;
-    } else {
-        become_healthy(node, &link, &rendered).await?;
-    }
-    if rendered.follows {
-        node.run.state.mark_applied(node.name(), version, rendered.left_out);
-    }
-    Ok(())
-}
-
 /// For a new machine whose system the plan could not know.
-async fn check_system(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+pub(super) async fn check_system(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let is_new = node.record.document_hash.is_none();
     let Some(desired) = node.desired.filter(|desired| is_new && !desired.recipes.systems.is_empty()) else {
         return Ok(());
@@ -165,7 +101,11 @@ async fn check_system(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 }
 
 /// Waits for its health checks. If they fail and nothing was changed on the node, its reloads run once more.
-async fn become_healthy(node: &mut NodeRun<'_>, link: &Arc<dyn AgentLink>, rendered: &Rendered) -> Result<(), Stop> {
+pub(super) async fn become_healthy(
+    node: &mut NodeRun<'_>,
+    link: &Arc<dyn AgentLink>,
+    rendered: &Rendered,
+) -> Result<(), Stop> {
     let failed = match checks::run_checks(node, link, rendered).await {
         Err(Stop::Node(fault)) if node.tally.changed == 0 && has_reloads(&rendered.document) => fault,
         result => return result,
@@ -247,7 +187,6 @@ pub(crate) async fn apply(
 ) -> Result<(), Stop> {
     node.run.config.links.store_derived_secrets();
     Box::pin(content::supply(node, link.as_ref(), &rendered.document)).await?;
-    let is_on_trial = Box::pin(begin_trial(node)).await?;
     let reload = reloads == Reloads::Always;
     let limit = node.desired.and_then(|desired| desired.timeout);
     let steps = &rendered.document.steps;
@@ -270,8 +209,7 @@ pub(crate) async fn apply(
     let mut supplied = BTreeSet::new();
     loop {
         let offered_sources = offered.difference(&supplied).cloned().collect();
-        let mut request =
-            ApplyRequest { reload: progress.reloads, is_on_trial, offered_sources, ..request(node, rendered)? };
+        let mut request = ApplyRequest { reload: progress.reloads, offered_sources, ..request(node, rendered)? };
         request.origins.login_account.clone_from(&login_account);
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
@@ -346,8 +284,8 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
             is_earlier: node.source == Source::FormerFile || node.run.desired_state.is_rollback(),
             ..origins.unwrap_or_default()
         },
-        is_on_trial: false,
-        withholds_access: node.source == Source::FormerFile || !node.run.rollout.restores_access,
+        is_on_trial: node.source == Source::PlannedFile && node.is_on_trial(),
+        withholds_access: node.source == Source::FormerFile || !node.run.restores_access,
         offered_sources: Vec::new(),
         lineage: Some(Box::new(lineage)),
     })

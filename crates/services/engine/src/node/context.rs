@@ -11,6 +11,7 @@ use muster_provider::{Machine, MachineState};
 use muster_spec::OnFailure;
 use muster_store::{Drained, Intent, IntentAction, NodeRecord};
 use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
+use tokio::sync::watch;
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
@@ -117,6 +118,8 @@ pub(crate) struct NodeRun<'a> {
     /// Whether its machine has just started, and its health checks have not passed since.
     pub(crate) is_starting: bool,
     pub(crate) source: Source,
+    /// The address of its agent while a trial waits for its confirmation.
+    pub(crate) trial: watch::Sender<Option<IpAddr>>,
     /// Remaining attempts by the failure policy of its group.
     pub(crate) tries: Tries,
     pub(crate) extras: Vec<&'a Action>,
@@ -159,6 +162,7 @@ impl<'a> NodeRun<'a> {
             outdated: String::new(),
             is_starting: false,
             source: Source::PlannedFile,
+            trial: watch::Sender::new(None),
             tries,
             leftovers: Vec::new(),
         }
@@ -231,6 +235,10 @@ impl<'a> NodeRun<'a> {
         self.run.emitter.phase(self.name(), Phase::Ready, "", &outdated).await;
         self.tally.ready_after = self.tally.begun.elapsed();
         Ok(())
+    }
+
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.trial.borrow().is_some()
     }
 
     pub(crate) fn is_running(&self) -> bool {

@@ -1,5 +1,6 @@
-//! Processes one node in a run, from its planned action until it is ready, removed, or failed with a reason.
+//! Offers the steps that a run takes on one node, from its planned action until it is ready, removed, or failed with a reason.
 
+pub(crate) mod change;
 pub(crate) mod checks;
 pub(crate) mod configure;
 mod content;
@@ -7,9 +8,7 @@ pub(crate) mod context;
 pub(crate) mod data;
 pub(crate) mod drain;
 pub(crate) mod executed_commands;
-pub(crate) mod external_checks;
 pub(crate) mod from_owner;
-pub(crate) mod image;
 pub(crate) mod join;
 pub(crate) mod machine;
 pub(crate) mod name_list;
@@ -18,6 +17,7 @@ pub(crate) mod owner_tasks;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
 pub(crate) mod resize;
+pub(crate) mod trial;
 pub(crate) mod turns;
 pub(crate) mod unlisted;
 pub(crate) mod volumes;
@@ -26,31 +26,18 @@ use std::time::Duration;
 
 use muster_plan::Verb;
 use muster_store::IntentAction;
-use muster_types::{GroupName, NodeName, Phase, Timestamp};
+use muster_types::{Phase, Timestamp};
 
 use crate::EngineError;
-use crate::members::state::Blocked;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
-use crate::planning::change_rules::{gate, phases};
+use crate::planning::change_rules::gate;
 use crate::report::causes::ways_around;
-use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
-use crate::run::rollout::services::ServiceWatch;
-use crate::run::rollout::{held, node as rollout, peers};
 
-/// The result of a node's task.
-#[derive(Debug, Default)]
-pub(crate) struct NodeResult {
-    pub(crate) outcome: Option<NodeOutcome>,
-    /// The node, if it was removed as planned.
-    pub(crate) gone: Option<NodeName>,
-    pub(crate) leftovers: Vec<String>,
-}
-
-/// Executes the node's action completely. An error aborts the whole run.
-pub(crate) async fn run(node: &mut NodeRun<'_>) -> Result<NodeResult, EngineError> {
+/// Comes before all other steps: records whether the node is protected, and removes its surplus machines.
+pub(crate) async fn begin(node: &mut NodeRun<'_>) -> Result<(), EngineError> {
     data::update_protection(node).await?;
     for extra in std::mem::take(&mut node.extras) {
         let Some(machine) = &extra.machine else { continue };
@@ -64,25 +51,7 @@ pub(crate) async fn run(node: &mut NodeRun<'_>) -> Result<NodeResult, EngineErro
             }
         }
     }
-    let has_machine = node.machine.is_some() || node.record.machine.is_some() || !node.open.is_empty();
-    let outcome = match node.action.verb {
-        Verb::Keep => Some(follow_members(node).await?),
-        Verb::Configure if node.action.follows => Some(follow_members(node).await?),
-        Verb::Remove => remove_or_fail(node).await?,
-        Verb::Create | Verb::Start | Verb::Configure | Verb::Replace => {
-            let extending = Box::pin(rollout::extend_trial(node.run, node.name()));
-            tokio::select! {
-                outcome = become_ready(node) => Some(outcome?),
-                // It never ends, and holds no state.
-                never = extending => match never {},
-            }
-        }
-    };
-    node.run.turns.update(|turns| turns.finish(node.name()));
-    node.run.state.settle(node.name());
-    // A node that never had a machine does not count as removed.
-    let gone = (outcome.is_none() && has_machine).then(|| node.name().clone());
-    Ok(NodeResult { outcome, gone, leftovers: std::mem::take(&mut node.leftovers) })
+    Ok(())
 }
 
 /// Whether there is nothing to do for it now, nor later in this run.
@@ -125,10 +94,8 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
     node.save().await
 }
 
-async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, EngineError> {
-    if let Some(outcome) = Box::pin(held::hold_removal(node)).await {
-        return Ok(Some(outcome));
-    }
+/// Returns the node's result if it is not removed.
+pub(crate) async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, EngineError> {
     match removal::remove(node).await {
         Ok(()) => Ok(None),
         Err(Stop::Run(error)) => Err(*error),
@@ -138,75 +105,6 @@ async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, E
             Ok(Some(node.outcome(Phase::Failed, *fault)))
         }
     }
-}
-
-async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError> {
-    let before = node.record.phase;
-    Box::pin(rollout::end_access(node)).await;
-    match Box::pin(phases::prepare(node)).await {
-        Ok(()) => {}
-        Err(Stop::Run(error)) => return Err(*error),
-        Err(Stop::Node(fault)) => return give_up(node, before, *fault).await,
-    }
-    if let Some(outcome) = Box::pin(held::hold_change(node, before)).await {
-        return Ok(outcome);
-    }
-
-    // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
-    let is_new = matches!(node.action.verb, Verb::Create | Verb::Replace);
-    let needs =
-        if is_new && Box::pin(image::build_image(node)).await.is_err() { &[][..] } else { &node.action.needs[..] };
-    let waiting = node.run.state.unready(needs);
-    if !waiting.is_empty() {
-        let message: Vec<String> = waiting.iter().map(|group| format!("group {group}")).collect();
-        node.enter(Phase::Planned, &message.join(", ")).await;
-    }
-    match Box::pin(wait_for_others(node, needs)).await {
-        Ok(None) => {}
-        Ok(Some(blocked)) => return stay_planned(node, blocked.reason).await,
-        Err(Stop::Run(error)) => return Err(*error),
-        Err(Stop::Node(fault)) => return give_up(node, before, *fault).await,
-    }
-    let held = match turns::for_action(node, before).await {
-        Ok(held) => held,
-        Err(failed) => return Ok(node.stay_unchanged(before, &failed).await),
-    };
-    if let Err(failed) = rollout::enter(node) {
-        return Ok(node.stay_unchanged(before, &failed).await);
-    }
-
-    let services = Box::pin(ServiceWatch::begin(node)).await;
-    let mut verb = node.action.verb;
-    while let Err(stop) = attempt(node, verb).await {
-        let fault = match stop {
-            Stop::Run(error) => return Err(*error),
-            Stop::Node(fault) => *fault,
-        };
-        let Some(next) = try_again(node, &fault).await else {
-            let change = held.change.iter().filter(|_| !node.run.rollout.may_skip(node.name()));
-            change.chain(&held.outage).for_each(|turn| turn.fail(node.name()));
-            return give_up(node, before, fault).await;
-        };
-        verb = next;
-    }
-    if let Err(fault) = Box::pin(services.end(node)).await {
-        return give_up(node, before, fault).await;
-    }
-
-    node.mark_ready().await?;
-    rollout::pass(node);
-    drop(held);
-    follow_members(node).await
-}
-
-/// Waits for the groups that the node needs, and then for its batch. Returns why it cannot begin.
-async fn wait_for_others(node: &mut NodeRun<'_>, needs: &[GroupName]) -> Result<Option<Blocked>, Stop> {
-    let are_ready = node.run.state.ready(needs);
-    if let Err(blocked) = peers::follow_during(node, are_ready).await? {
-        return Ok(Some(blocked));
-    }
-    rollout::wait_for_batch(node).await?;
-    Ok(None)
 }
 
 /// The next attempt by the failure policy of its group; `None`: the node is left as it is, for inspection.
@@ -225,10 +123,10 @@ pub(crate) async fn try_again(node: &mut NodeRun<'_>, fault: &Fault) -> Option<V
     Some(verb)
 }
 
-/// One attempt, from the node's current state until all its checks have passed.
-pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), Stop> {
+/// The steps before the configuration: the node gets its machine, joins, and gets what its document needs.
+pub(crate) async fn set_up(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), Stop> {
     if matches!(verb, Verb::Create | Verb::Replace) {
-        image::build_image(node).await?;
+        machine::image::build_image(node).await?;
     }
     use_assigned_machine(node, verb);
     // An intent of the last attempt is open, like one of an earlier run.
@@ -253,12 +151,11 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
     Box::pin(volumes::provide_volumes(node)).await?;
     reconfigure::wait_until_listed(node).await?;
     Box::pin(data::claim_data(node)).await?;
-    Box::pin(crate::certificates::provide::provide(node)).await?;
-    configure::configure(node).await?;
-    Box::pin(data::complete_claims(node)).await?;
-    Box::pin(access::bring_into_force(node)).await?;
-    Box::pin(crate::run::rollout::watch::watch(node)).await?;
-    Box::pin(rollout::confirm(node)).await?;
+    Box::pin(crate::certificates::provide::provide(node)).await
+}
+
+/// The steps after the configuration has passed its checks.
+pub(crate) async fn put_into_service(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     Box::pin(owner_tasks::run_owner_tasks(node)).await?;
     Box::pin(drain::repeat_drains(node)).await?;
     drain::resume(node).await
@@ -309,7 +206,7 @@ async fn complete_open_intents(node: &mut NodeRun<'_>, verb: Verb) -> Result<(),
     Ok(())
 }
 
-async fn stay_planned(node: &mut NodeRun<'_>, reason: String) -> Result<NodeOutcome, EngineError> {
+pub(crate) async fn stay_planned(node: &mut NodeRun<'_>, reason: String) -> Result<NodeOutcome, EngineError> {
     // An existing node stays as it was.
     if node.record.machine.is_none() {
         node.record.phase = Phase::Planned;
@@ -325,29 +222,7 @@ async fn stay_planned(node: &mut NodeRun<'_>, reason: String) -> Result<NodeOutc
     Ok(node.outcome(Phase::Planned, Fault::new(reason, hint)))
 }
 
-/// A refusal fails the run, but a node that it has left untouched stays ready, so that nothing tries to repair it.
-async fn give_up(node: &mut NodeRun<'_>, before: Phase, fault: Fault) -> Result<NodeOutcome, EngineError> {
-    Box::pin(rollout::fail(node, &fault)).await;
-    let is_skipped = node.run.rollout.is_skipped(node.name());
-    let stays_ready = fault.is_untouched && before == Phase::Ready;
-    if !stays_ready && !is_skipped {
-        return fail(node, fault).await;
-    }
-    let (phase, reason) =
-        if stays_ready { (Phase::Ready, node.record.reason.clone()) } else { (Phase::Failed, fault.reason.clone()) };
-    node.write_end(phase, &reason).await?;
-    node.emit_failure(&fault).await;
-    if is_skipped {
-        // The rollback goes on in the groups that need this one.
-        node.run.state.end(node.name(), Ok(()));
-        node.run.state.stop_following(node.name(), &fault.reason);
-    } else {
-        node.run.state.end(node.name(), Err(fault.reason.clone()));
-    }
-    Ok(node.outcome(Phase::Failed, fault))
-}
-
-async fn fail(node: &mut NodeRun<'_>, mut fault: Fault) -> Result<NodeOutcome, EngineError> {
+pub(crate) async fn fail(node: &mut NodeRun<'_>, mut fault: Fault) -> Result<NodeOutcome, EngineError> {
     // The machine is queried again, since its state from before the failure does not explain it.
     if let Some(remark) = node.machine_problem(Duration::ZERO).await.filter(|remark| !fault.reason.contains(remark)) {
         fault.reason = format!("{}; its machine: {remark}", fault.reason);
@@ -376,34 +251,5 @@ async fn drop_member(node: &NodeRun<'_>) {
     if node.run.state.drop_member(node.name()) {
         let message = format!("{} has no address; the other nodes are configured without it", node.name());
         node.run.emitter.warn(Some(node.name()), message).await;
-    }
-}
-
-/// The node is ready; it is reconfigured if members change during the run.
-pub(crate) async fn follow_members(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError> {
-    node.run.state.end(node.name(), Ok(()));
-    node.run.state.follow(node.name());
-    node.run.state.settle(node.name());
-    let mut followed = reconfigure::apply_updates(node).await;
-    loop {
-        let fault = match followed {
-            Ok(()) => return Ok(node.outcome_as_asked()),
-            Err(Stop::Run(error)) => return Err(*error),
-            Err(Stop::Node(fault)) => *fault,
-        };
-        let Some(verb) = try_again(node, &fault).await else {
-            let phase = if fault.is_untouched { Phase::Ready } else { Phase::Failed };
-            node.write_end(phase, &fault.reason).await?;
-            node.emit_failure(&fault).await;
-            node.run.state.end_late(node.name(), &fault.reason);
-            return Ok(node.outcome(Phase::Failed, fault));
-        };
-        followed = match attempt(node, verb).await {
-            Ok(()) => {
-                node.mark_ready().await?;
-                reconfigure::apply_updates(node).await
-            }
-            Err(stop) => Err(stop),
-        };
     }
 }

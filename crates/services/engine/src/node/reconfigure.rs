@@ -16,8 +16,8 @@ use crate::run::fault::{Fault, Stop};
 use crate::stored;
 
 /// Returns when the members will not change any more and the node's configuration is up to date. Each update includes all
-/// changes so far.
-pub(crate) async fn apply_updates(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+/// changes so far. `is_held`: the document would also bring an edit that the node must not get yet.
+pub(crate) async fn apply_updates(node: &mut NodeRun<'_>, is_held: bool) -> Result<(), Stop> {
     let run_state = &node.run.state;
     let Some(mut version) = run_state.follows_at(node.name()) else { return Ok(()) };
     while run_state.wait_for_change(version).await {
@@ -26,8 +26,6 @@ pub(crate) async fn apply_updates(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         let rendered;
         (seen, rendered) = configure::render(node).await?;
         let left_out = rendered.left_out.clone();
-        // The document would bring an edit to a node whose batch has not come.
-        let is_held = node.run.rollout.due(node.name()).is_some();
         if node.record.document_hash.as_deref() != Some(rendered.document.hash()) && !is_held {
             let turn = node.run.turns.take(Turn::Configuration(node.action.group.clone())).await;
             if let Some(failed) = turn.failure() {

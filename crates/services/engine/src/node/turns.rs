@@ -9,13 +9,11 @@ use muster_types::Phase;
 
 use crate::node::context::NodeRun;
 use crate::node::name_list::some;
-use crate::run::rollout::state::Role;
 use crate::run::turns::TurnGuard;
 
 /// The turns that a node holds during its whole action.
 #[derive(Default)]
 pub(crate) struct ActionTurns<'a> {
-    pub(crate) rollback: Option<TurnGuard<'a>>,
     pub(crate) change: Option<TurnGuard<'a>>,
     pub(crate) outage: Option<TurnGuard<'a>>,
 }
@@ -27,9 +25,6 @@ pub(crate) async fn for_action<'a>(node: &NodeRun<'a>, before: Phase) -> Result<
     let mut held = ActionTurns::default();
     if !matches!(node.action.verb, Verb::Configure | Verb::Replace) {
         return Ok(held);
-    }
-    if node.run.rollout.may_skip(node.name()) && node.run.rollout.role(node.name()) == Some(Role::Batched) {
-        held.rollback = Some(turns.take(Turn::Rollback(group.clone())).await);
     }
     held.change = Some(turns.take(Turn::Change).await);
     let works = if node.action.verb == Verb::Replace {

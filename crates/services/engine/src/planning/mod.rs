@@ -8,6 +8,8 @@ pub(crate) mod moves;
 pub(crate) mod overrides;
 pub(crate) mod prepared;
 pub(crate) mod removal;
+pub(crate) mod removed_rights;
+pub(crate) mod rollout;
 pub(crate) mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};

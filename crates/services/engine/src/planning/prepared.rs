@@ -19,16 +19,16 @@ use crate::planning::change_rules::together::Together;
 use crate::planning::edits::Edits;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
+use crate::planning::rollout::RolloutPlan;
 use crate::recovery::lineage::NewerOwner;
 use crate::resources::orders::Orders;
-use crate::run::rollout::state::Rollout;
 
 /// A plan with the orders for its entries. `Engine::up` consumes it.
 pub struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its entries besides the nodes.
     pub(crate) orders: Vec<Box<dyn Orders>>,
-    pub(crate) rollout: Box<Rollout>,
+    pub(crate) rollout: Box<RolloutPlan>,
     pub(crate) vpn: VpnPlan,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,

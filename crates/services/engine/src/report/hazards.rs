@@ -12,8 +12,9 @@ use super::login_files::{self, LoginFiles};
 use super::readable_files;
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
+use crate::error::way_around;
 use crate::planning::edits::PlannedEdit;
-use crate::run::rollout::vpn;
+use crate::planning::rollout::vpn;
 use crate::{Engine, EngineConfig, EngineError, Prepared};
 
 const KEEP_ACCESS: &str = "change that in the file, or log in with another account (`user` in `ssh`)";
@@ -57,11 +58,13 @@ impl Engine {
             let refusals = refusals.collect();
             prepared.hold_for_refusals(refusals);
             // Their agents would not refuse the document.
-            prepared.rollout.safeguards.held.extend(with_readable_files);
+            prepared.rollout.held.extend(with_readable_files);
             return None;
         }
         let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");
-        Some(EngineError::NodesRefuse { message, hint })
+        let refusing = nodes.iter().zip(&results).filter(|(_, found)| !found.is_empty());
+        let refusing: Vec<NodeName> = refusing.map(|(node, _)| node.name.clone()).collect();
+        Some(EngineError::NodesRefuse { message, hint: hint + &way_around(&prepared.plan, &refusing) })
     }
 
     /// A diskless machine that is protected already is not installed, and would lose the data of its group at a boot.
@@ -94,7 +97,7 @@ impl Prepared {
 
         let nodes: Vec<NodeName> = self.changed_nodes().iter().map(|node| node.name.clone()).collect();
         self.hold_for_refusals(nodes.iter().map(|node| (node.clone(), reason.to_owned())).collect());
-        self.rollout.safeguards.held.extend(nodes);
+        self.rollout.held.extend(nodes);
         true
     }
 

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use muster_api::access::Endings;
-use muster_cloudinit::{AccountField, Barred, Item, Step, StepKind, Withheld, ended_passwords, losing_access};
+use muster_cloudinit::{AccountField, Barred, Item, Step, Withheld, ended_passwords, losing_access};
 use muster_types::NodeName;
 
 use crate::compile::OtherAddresses;
 use crate::compile::{Compiled, DesiredNode};
+use crate::planning::removed_rights::{files_with_removed_rights, lines};
 use crate::{Engine, Prepared};
-
-/// Parts of the names of files with the logins of applications.
-const LOGIN_FILES: [&str; 3] = ["htpasswd", "logins", "pg_hba"];
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReturningAccess {
@@ -102,18 +100,6 @@ fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {
     users
 }
 
-/// The files of keys, sudo rules, exports or logins with lines that the later steps lack.
-pub(crate) fn files_with_removed_rights(earlier: &[Step], later: &[Step]) -> Vec<String> {
-    let later = lines(later);
-    let mut files = lines(earlier);
-    files.retain(|&path, old| {
-        let has_rights =
-            Item::File(path.clone()).is_list_of_rights() || LOGIN_FILES.iter().any(|name| path.contains(name));
-        has_rights && old.iter().any(|line| later.get(path).is_none_or(|new| !new.contains(line)))
-    });
-    files.into_keys().cloned().collect()
-}
-
 fn of_files(node: &DesiredNode, earlier: &[Step], later: &[Step]) -> Vec<ReturningAccess> {
     let removed = files_with_removed_rights(earlier, later);
     let ended = Withheld::between(earlier, later, true);
@@ -131,19 +117,4 @@ fn of_files(node: &DesiredNode, earlier: &[Step], later: &[Step]) -> Vec<Returni
         }
     }
     found
-}
-
-/// The lines of each file, without comments.
-fn lines(steps: &[Step]) -> BTreeMap<&String, BTreeSet<&[u8]>> {
-    let mut files: BTreeMap<&String, BTreeSet<&[u8]>> = BTreeMap::new();
-    for step in steps {
-        if let StepKind::File(file) = &step.kind {
-            let lines = file.content.split(|byte| *byte == b'\n');
-            files
-                .entry(&file.path)
-                .or_default()
-                .extend(lines.filter(|line| !matches!(line.first(), None | Some(b'#'))));
-        }
-    }
-    files
 }

@@ -31,10 +31,10 @@ use crate::planning::prepared::Prepared;
 use crate::planning::{moves, wording};
 use crate::{DesiredState, Engine, EngineError};
 use kind::Kind;
-use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs};
+use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs, WithNodes};
 
 /// `None` for a kind that the caller of the engine implements.
-fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
+fn implementation<'a>(kind: Kind) -> Option<&'a dyn AnyResource<WithNodes<'a>>> {
     match kind {
         Kind::Networks => Some(&networks::Networks),
         Kind::Cloud => Some(&cloud::Cloud),
@@ -62,7 +62,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
     }
 }
 
-fn all() -> Vec<&'static dyn AnyResource> {
+fn all<'a>() -> Vec<&'a dyn AnyResource<WithNodes<'a>>> {
     Kind::ALL.iter().copied().filter_map(implementation).collect()
 }
 
@@ -79,7 +79,8 @@ impl Engine {
         let mut changes = prepared.moves.changes(&prepared);
         changes.extend(images::refusals(&self.config, &prepared));
         let mut clouds = Vec::new();
-        for resource in all() {
+        for kind in Kind::ALL {
+            let Some(resource) = implementation(*kind) else { continue };
             let planned =
                 resource.observe_and_plan(PlanInputs { engine: self, desired_state, prepared: &prepared }).await?;
             changes.extend(planned.changes);
@@ -106,9 +107,11 @@ impl Engine {
 }
 
 pub(crate) async fn plan_removal(inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
-    join_all(all().into_iter().map(|resource| resource.removal(inputs))).await.concat()
+    let removals: Vec<_> = all().into_iter().map(|resource| resource.removal(inputs)).collect();
+    join_all(removals).await.concat()
 }
 
 pub(crate) async fn conditions(inputs: HealthInputs<'_>) -> Vec<Condition> {
-    join_all(all().into_iter().map(|resource| resource.health(inputs))).await.concat()
+    let observations: Vec<_> = all().into_iter().map(|resource| resource.health(inputs)).collect();
+    join_all(observations).await.concat()
 }

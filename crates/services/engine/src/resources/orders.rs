@@ -95,7 +95,7 @@ impl Execution<'_> {
 
         // Nodes also need the old rules while they wait for their batch, and after a revert.
         let rollout = self.context.rollout;
-        if closes_access && (self.plan.is_destructive() || !rollout.groups.is_empty()) {
+        if closes_access && (self.plan.is_destructive() || rollout.plan.has_batches()) {
             return is_its_round && stage == Stage::End && rollout.failed().is_none();
         }
         is_its_round && stage == Stage::Begin

@@ -1,6 +1,7 @@
-//! Defines what the engine asks of each kind of resource.
+//! Defines what a run and a status ask of each kind of resource, and the inputs of the kinds in the engine.
 
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 
 use async_trait::async_trait;
 use muster_api::{Condition, HealthState, NodeStatus};
@@ -17,48 +18,95 @@ use crate::planning::prepared::Prepared;
 use crate::providers::SelectedProvider;
 use crate::{DesiredState, Engine, EngineConfig, EngineError};
 
-/// No method changes anything: only the `Orders` of a plan do.
+/// One kind of resource, in the layer that carries out its changes. No method changes anything: only the orders of a plan do.
 #[async_trait]
-pub(super) trait Resource: Sync {
-    /// What a plan needs to know besides the machines, records and answers of agents in its inputs.
+pub trait Resource<L: Layer>: Sync {
+    /// What a plan needs to know besides its inputs.
     type Seen: Send;
 
-    /// Asks providers, hosts and agents.
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError>;
+    /// Asks the store, providers, hosts and agents.
+    async fn observe(&self, inputs: L::PlanInputs) -> Result<Self::Seen, L::Error>
+    where
+        L: 'async_trait;
 
-    /// Compares the observation with the file, and asks nobody.
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError>;
+    /// Compares the observation with the file, and asks no machine.
+    fn plan(&self, inputs: L::PlanInputs, seen: Self::Seen) -> Result<L::Plan, L::Error>;
 
     /// Lists what goes with the cluster. What cannot be observed gets an entry too, and never prevents the removal.
-    /// The entries need no orders: providers remove these resources with the machines, or in `release`.
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange>;
+    async fn plan_removal(&self, inputs: L::RemovalInputs) -> L::Removal
+    where
+        L: 'async_trait;
 
     /// Observes the resources within a few seconds, and judges their health.
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition>;
+    async fn conditions(&self, inputs: L::HealthInputs) -> L::Health
+    where
+        L: 'async_trait;
 }
 
-/// A `Resource` without the type of its observation, so that all kinds fit into one list.
+/// The types that the kinds of one crate take and return. The engine cannot name those of its caller.
+pub trait Layer {
+    type PlanInputs: Copy + Send;
+    type Plan;
+    type Error;
+    type RemovalInputs: Send;
+    type Removal;
+    type HealthInputs: Send;
+    type Health;
+}
+
+/// A `Resource` without the type of its observation, so that all kinds of a layer fit into one list.
 #[async_trait]
-pub(super) trait AnyResource: Sync {
-    async fn observe_and_plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError>;
-    async fn removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange>;
-    async fn health(&self, inputs: HealthInputs<'_>) -> Vec<Condition>;
+pub trait AnyResource<L: Layer>: Sync {
+    async fn observe_and_plan(&self, inputs: L::PlanInputs) -> Result<L::Plan, L::Error>
+    where
+        L: 'async_trait;
+
+    async fn removal(&self, inputs: L::RemovalInputs) -> L::Removal
+    where
+        L: 'async_trait;
+
+    async fn health(&self, inputs: L::HealthInputs) -> L::Health
+    where
+        L: 'async_trait;
 }
 
 #[async_trait]
-impl<R: Resource> AnyResource for R {
-    async fn observe_and_plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+impl<L: Layer, R: Resource<L>> AnyResource<L> for R {
+    async fn observe_and_plan(&self, inputs: L::PlanInputs) -> Result<L::Plan, L::Error>
+    where
+        L: 'async_trait,
+    {
         let seen = self.observe(inputs).await?;
         self.plan(inputs, seen)
     }
 
-    async fn removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn removal(&self, inputs: L::RemovalInputs) -> L::Removal
+    where
+        L: 'async_trait,
+    {
         self.plan_removal(inputs).await
     }
 
-    async fn health(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn health(&self, inputs: L::HealthInputs) -> L::Health
+    where
+        L: 'async_trait,
+    {
         self.conditions(inputs).await
     }
+}
+
+/// The layer of the kinds that change together with the nodes.
+pub(super) struct WithNodes<'a>(PhantomData<&'a ()>);
+
+impl<'a> Layer for WithNodes<'a> {
+    type PlanInputs = PlanInputs<'a>;
+    type Plan = ResourcePlan;
+    type Error = EngineError;
+    type RemovalInputs = RemovalInputs<'a>;
+    /// The entries need no orders: providers remove these resources with the machines, or in `release`.
+    type Removal = Vec<ResourceChange>;
+    type HealthInputs = HealthInputs<'a>;
+    type Health = Vec<Condition>;
 }
 
 #[derive(Clone, Copy)]

@@ -1,7 +1,7 @@
 //! Tries settings that could lock the owner out, and confirms them over a new connection. The node undoes what is not confirmed.
 //!
-//! An edit of such settings is always a rollout. New nodes have no batches, so here the first of each group is tried
-//! alone, and no other after a failure.
+//! An edit of such settings is always a rollout. New nodes have no batches, and the first host of a run is confirmed
+//! before these settings are in force. So here the first node of each group is tried alone, and no other after a failure.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::agents::script::{NodeScript, Output};
 use crate::compile::Hook;
 use crate::node::context::NodeRun;
 use crate::node::drain;
+use crate::node::trial::confirmation::{Subject, confirm};
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
-use crate::run::rollout::confirmation::{Subject, confirm};
 use crate::run::turns::TurnGuard;
 
 const TRY_LIMIT: Duration = Duration::from_mins(2);

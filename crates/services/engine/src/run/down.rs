@@ -27,7 +27,7 @@ use crate::run::machines::concurrency;
 use crate::run::machines::list_machines;
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
-use crate::run::rollout::state::Rollout;
+use crate::run::rollout::Driver;
 use crate::run::{ProviderCall, RunContext, ask};
 use crate::{Engine, EngineError, PreparedRemoval};
 
@@ -44,7 +44,7 @@ impl Engine {
         let emitter = self.emitter(cluster);
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command: "down".to_owned() }).await;
         emitter.ordered(&self.config, "").await;
-        let rollout = Rollout::default();
+        let rollout = Driver::default();
         let context = RunContext::new(&self.config, &hold, &emitter, &rollout);
         let result = remove(context, plan, &token).await;
         let result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));

@@ -9,6 +9,7 @@ pub(crate) mod image_builds;
 mod last_round;
 pub(crate) mod machines;
 pub(crate) mod node_operations;
+mod node_task;
 pub(crate) mod outcome;
 pub(crate) mod ownership;
 pub(crate) mod results;
@@ -47,14 +48,14 @@ use crate::planning::change_rules::together::Together;
 use crate::run::fault::{Fault, Stop};
 use crate::run::image_builds::ImageBuilds;
 use crate::run::machines::{MachineLists, MachineSlots};
-use crate::run::rollout::batches;
-use crate::run::rollout::safeguards::ServiceUpdates;
-use crate::run::rollout::state::Rollout;
+use crate::run::rollout::{Driver, ServiceUpdates};
 use crate::run::stragglers::StragglerDetector;
 use crate::run::turns::SharedTurns;
 
 /// A jump host drops connections from the tenth on that has not logged in yet.
-const EARLY_LOGINS_MAX: usize = 4;
+const LOGINS_MAX: usize = 8;
+/// Log-ins ahead of a change leave room for those that confirm one.
+const EARLY_LOGINS_MAX: usize = LOGINS_MAX / 2;
 
 /// What every step of a run needs.
 #[derive(Clone, Copy)]
@@ -62,7 +63,7 @@ pub(crate) struct RunContext<'a> {
     pub(crate) config: &'a EngineConfig,
     pub(crate) hold: &'a LeaseGuard,
     pub(crate) emitter: &'a Emitter,
-    pub(crate) rollout: &'a Rollout,
+    pub(crate) rollout: &'a Driver,
     pub(crate) service_updates: Option<&'a dyn ServiceUpdates>,
 }
 
@@ -71,7 +72,7 @@ impl<'a> RunContext<'a> {
         config: &'a EngineConfig,
         hold: &'a LeaseGuard,
         emitter: &'a Emitter,
-        rollout: &'a Rollout,
+        rollout: &'a Driver,
     ) -> Self {
         Self { config, hold, emitter, rollout, service_updates: None }
     }
@@ -108,12 +109,14 @@ pub(crate) struct Run<'a> {
     pub(crate) machine_slots: MachineSlots,
     /// Limits concurrent work on agents.
     pub(crate) agent_slots: Semaphore,
-    pub(crate) rollout: &'a Rollout,
+    pub(crate) rollout: &'a Driver,
+    /// Whether the file may give access that an edit has ended before it was taken back.
+    pub(crate) restores_access: bool,
     pub(crate) turns: SharedTurns,
-    /// See `batches::replacing`.
+    /// The groups in which a node waits for its batch before it gets a new machine, and so a new address.
     pub(crate) replacing: BTreeSet<GroupName>,
-    /// Limits the log-ins of nodes that wait for their batch.
     pub(crate) login_slots: Semaphore,
+    pub(crate) early_login_slots: Semaphore,
     /// The nodes that an operator has drained before the run.
     pub(crate) drained: Vec<&'a NodeName>,
     /// The nodes that get a machine for one that has disappeared, until they claim their data anew.
@@ -141,16 +144,22 @@ impl<'a> Run<'a> {
         let Start { desired, observation, replies, known, together } = start;
         emitter.redactor.learn(&known.members);
         // Later batches move to a new port only after the first one has joined.
-        let seed_port = desired.first().filter(|_| !rollout.groups.is_empty()).map(|node| node.place.port);
+        let seed_port = desired.first().filter(|_| rollout.plan.has_batches()).map(|node| node.place.port);
         let drained = observation.records.values().filter(|record| record.drained == Some(Drained::Asked));
         let resuming = plan.map(|plan| resuming_groups(desired, observation, plan)).unwrap_or_default();
         let quorums = desired.iter().filter(|node| node.recipes.one_at_a_time && !resuming.contains(&node.group));
         let rules = TurnRules {
-            batches: plan.map(|plan| batches::of_round(rollout, plan)).unwrap_or_default(),
             changes_max: config.policy.batch.map(|batch| batch.of(desired.len())),
             quorums: quorums.map(|node| node.group.clone()).collect(),
             set_sizes: together.iter().map(|set| set.nodes.len()).collect(),
         };
+
+        let actions = plan.map(Plan::actions).unwrap_or_default();
+        let replacing = rollout.update(|machine| {
+            machine.begin_round(actions);
+            let later = actions.iter().filter(|it| it.verb == Verb::Replace && machine.batch_of(&it.node).is_some());
+            later.map(|action| action.group.clone()).collect()
+        });
         Self {
             config,
             hold,
@@ -168,9 +177,11 @@ impl<'a> Run<'a> {
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),
             rollout,
-            replacing: plan.map(|plan| batches::replacing(&rules.batches, plan)).unwrap_or_default(),
+            restores_access: rollout.plan.restores_access,
+            replacing,
             turns: SharedTurns::new(rules),
-            login_slots: Semaphore::new(EARLY_LOGINS_MAX),
+            login_slots: Semaphore::new(LOGINS_MAX),
+            early_login_slots: Semaphore::new(EARLY_LOGINS_MAX),
             resuming,
             with_lost_data: plan.map(|plan| recreated(observation, plan)).unwrap_or_default().into(),
             drained: drained.map(|record| &record.name).collect(),

@@ -24,8 +24,7 @@ use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
-use crate::run::rollout::safeguards::ServiceUpdates;
-use crate::run::rollout::state::Rollout;
+use crate::run::rollout::{Driver, ServiceUpdates};
 use crate::run::{Run, RunContext, Start, access, update};
 use crate::upgrade;
 use crate::{Engine, EngineError, NewerOwner, Overrides};
@@ -188,7 +187,7 @@ impl Engine {
         let command = format!("{} of {} nodes", order.operation.as_str(), order.nodes.len());
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command }).await;
         emitter.ordered(&self.config, "").await;
-        let rollout = Rollout::default();
+        let rollout = Driver::default();
         let context = RunContext::new(&self.config, &hold, &emitter, &rollout);
         let known = std::mem::take(&mut prepared.known);
         let Prepared { desired, observation, replies, .. } = &prepared;

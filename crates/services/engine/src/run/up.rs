@@ -23,8 +23,7 @@ use crate::inspect::observe::Observation;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
 use crate::node::context::{NodeRun, parts};
-use crate::node::unlisted;
-use crate::node::{self, NodeResult};
+use crate::node::{self, unlisted};
 use crate::planning::PlanOptions;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
@@ -32,11 +31,12 @@ use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
 use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
 use crate::run::last_round::LastRound;
+use crate::run::node_task::{self, NodeResult};
 use crate::run::outcome::{NodeOutcome, Outcome, StoppedRollout};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
 use crate::run::rollout::finish::finish;
-use crate::run::rollout::verdict;
+use crate::run::rollout::{Driver, final_check};
 use crate::run::{Run, RunContext, Start};
 use crate::{Engine, EngineError, Rounds, expiry};
 
@@ -80,7 +80,7 @@ impl Engine {
         let cluster = desired_state.cluster();
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
-        let rollout = std::mem::take(&mut plan.rollout);
+        let rollout = Box::new(Driver::new(std::mem::take(&mut *plan.rollout)));
         let mut prepared = Box::pin(self.prepared_for(desired_state, plan, hold.generation())).await?;
         let protected = prepared.plan.consent(&self.config.policy.allow_destroy).allow_destroy;
         if !protected.is_empty() {
@@ -93,7 +93,7 @@ impl Engine {
         emitter.decided(&prepared.plan).await;
         let service_updates = last.and_then(|(_, rounds)| rounds.service_updates());
         let context = RunContext { service_updates, ..RunContext::new(&self.config, &hold, &emitter, &rollout) };
-        let sooner_expiry = if rollout.groups.is_empty() { None } else { prepared.defer_sooner_expiry() };
+        let sooner_expiry = if rollout.plan.has_batches() { prepared.defer_sooner_expiry() } else { None };
         let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
         let mut result = match LastRound::of(&self.config, &prepared, last) {
@@ -147,7 +147,7 @@ impl Engine {
         wanted: (&dyn DesiredState, &Overrides),
         outcomes: &mut [NodeOutcome],
     ) -> Result<Option<StoppedRollout>, EngineError> {
-        let Some(mut stopped) = finish(context, outcomes).await? else { return Ok(None) };
+        let Some(mut stopped) = finish(context, wanted.0, outcomes).await? else { return Ok(None) };
         // The result of the revert must be recorded in any case.
         if let Err(error) = Box::pin(self.update_peers(context, wanted, &mut stopped, outcomes)).await {
             context.emitter.warn(None, format!("the lists of peers may lack the new machines: {error}")).await;
@@ -265,11 +265,11 @@ async fn execute(
             let outcome = node::keep(&node);
             outcomes.insert(outcome.name.clone(), outcome);
         } else {
-            tasks.push(Box::pin(async move { node::run(&mut node).await }));
+            tasks.push(Box::pin(async move { node_task::run(&mut node).await }));
         }
     }
-    let judging = verdict::judge(&run, &observation.records, context.service_updates);
-    tasks.push(Box::pin(judging.map(|()| Ok(NodeResult::default()))));
+    let checking = final_check::run(&run, &observation.records, context.service_updates);
+    tasks.push(Box::pin(checking.map(|()| Ok(NodeResult::default()))));
     warn_of_failed_renewals(&run).await;
     result.interrupted = drive(&run, tasks, token, |finished| {
         result.leftovers.extend(finished.leftovers);
@@ -290,7 +290,7 @@ async fn execute(
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved() || !run.replacing.is_empty();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
-    verdict::report_late_failure(&run, &mut result.nodes);
+    final_check::report_late_failure(&run, &mut result.nodes);
     Ok(result)
 }
 

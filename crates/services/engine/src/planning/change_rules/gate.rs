@@ -19,10 +19,10 @@ use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
 
 /// The change of one node.
-pub(super) struct Gate<'a> {
-    link: &'a Arc<dyn AgentLink>,
-    rendered: &'a Rendered,
-    pub(super) change: CheckedChange,
+pub(crate) struct Gate {
+    link: Arc<dyn AgentLink>,
+    rendered: Rendered,
+    change: CheckedChange,
 }
 
 /// Returns when the node may apply the document. It may have applied the part that its validators need.
@@ -43,8 +43,8 @@ pub(crate) fn record_vars(node: &mut NodeRun<'_>) -> bool {
     current.is_some_and(|rendered| recorded_vars::add(&mut node.record, &rendered))
 }
 
-impl<'a> Gate<'a> {
-    pub(super) fn new(node: &NodeRun<'_>, link: &'a Arc<dyn AgentLink>, rendered: &'a Rendered) -> Option<Self> {
+impl Gate {
+    pub(crate) fn new(node: &NodeRun<'_>, link: &Arc<dyn AgentLink>, rendered: &Rendered) -> Option<Self> {
         let is_as_planned = node.tally.applied == 0 && !node.creation.is_new;
         let status = node.run.replies.get(node.name()).and_then(|reply| reply.as_ref().ok()).filter(|_| is_as_planned);
         let before = Before {
@@ -53,11 +53,12 @@ impl<'a> Gate<'a> {
             fails_health_checks: !node.action.failing.is_empty(),
             is_rollback: node.run.desired_state.is_rollback(),
         };
-        Some(Self { link, rendered, change: CheckedChange::of_document(before, rendered)? })
+        let change = CheckedChange::of_document(before, rendered)?;
+        Some(Self { link: Arc::clone(link), rendered: rendered.clone(), change })
     }
 
     /// Returns the findings of validators that a part of the document may still end.
-    pub(super) async fn check(&self, node: &mut NodeRun<'_>) -> Result<Vec<Finding>, Stop> {
+    pub(crate) async fn check(&self, node: &mut NodeRun<'_>) -> Result<Vec<Finding>, Stop> {
         let findings = self.objections(node, Scope::Everything).await;
         // A survey is not repeated, so its refusal holds also in a run that only ends access.
         let mut own = node.run.changes.iter().filter(|change| change.node.as_ref() == Some(node.name()));
@@ -75,7 +76,7 @@ impl<'a> Gate<'a> {
         Err(self.refuse(node, &findings))
     }
 
-    pub(super) async fn validate(&self, node: &mut NodeRun<'_>, mut findings: Vec<Finding>) -> Result<(), Stop> {
+    pub(crate) async fn validate(&self, node: &mut NodeRun<'_>, mut findings: Vec<Finding>) -> Result<(), Stop> {
         if (!findings.is_empty() || self.change.validates_copies())
             && let Some(held) = stages::before_files(&self.change)
         {
@@ -93,15 +94,20 @@ impl<'a> Gate<'a> {
             return Err(self.refuse(node, &findings));
         }
 
-        recorded_vars::add(&mut node.record, self.rendered);
+        recorded_vars::add(&mut node.record, &self.rendered);
         Ok(())
     }
 
-    pub(super) async fn apply_without(&self, node: &mut NodeRun<'_>, held: Held) -> Result<(), Stop> {
+    /// Applies the part of the document that needs no other node.
+    pub(crate) async fn write_files(&self, node: &mut NodeRun<'_>) -> Result<(), Stop> {
+        self.apply_without(node, stages::only_files(&self.change)).await
+    }
+
+    async fn apply_without(&self, node: &mut NodeRun<'_>, held: Held) -> Result<(), Stop> {
         let mut part = self.rendered.clone();
         part.origins.held = held;
         node.tally.has_staged = true;
-        Box::pin(apply(node, self.link, &part, Reloads::IfChanged)).await
+        Box::pin(apply(node, &self.link, &part, Reloads::IfChanged)).await
     }
 
     fn before_reloads(&self, node: &NodeRun<'_>, findings: &[Finding]) -> Option<Held> {
@@ -109,7 +115,7 @@ impl<'a> Gate<'a> {
     }
 
     async fn objections(&self, node: &NodeRun<'_>, scope: Scope) -> Vec<Finding> {
-        let access = Access::Agent(&**self.link);
+        let access = Access::Agent(&*self.link);
         let examiner = Examiner { node: node.name(), access, redactor: &node.run.emitter.redactor };
         let mut findings = examiner.examine(&self.change, scope).await;
         findings.retain(|finding| finding.verdict != Verdict::Warning);
@@ -131,7 +137,7 @@ impl<'a> Gate<'a> {
     }
 
     /// Ends the node's change. Without a step in its failure, the end of the run sends it the revocations.
-    pub(super) fn stop(&self, node: &mut NodeRun<'_>, fault: Fault) -> Stop {
+    pub(crate) fn stop(&self, node: &mut NodeRun<'_>, fault: Fault) -> Stop {
         // Neither another try nor another machine may get around a refusal.
         node.tries = Tries::new(None);
         let is_untouched = !node.tally.has_staged && node.tally.applied == 0 && !self.change.is_first;

@@ -5,7 +5,6 @@ pub(crate) mod checked_change;
 pub(crate) mod examination;
 pub(crate) mod finding;
 pub(crate) mod gate;
-pub(crate) mod phases;
 pub(crate) mod recorded_vars;
 mod script;
 pub(crate) mod sets;

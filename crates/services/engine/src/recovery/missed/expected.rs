@@ -12,8 +12,7 @@ use super::approval::{Approval, Configuration, risks};
 use super::{Backlog, Missed};
 use crate::compile::Compiled;
 use crate::report::lockouts::may_lock_out;
-use crate::run::rollout::plan::settings;
-use crate::{Engine, Exit, Outcome, Prepared, sources_hash, stored};
+use crate::{DesiredState as _, Engine, Exit, Outcome, Prepared, sources_hash, stored};
 
 /// What each existing node would miss if a run did not reach it.
 #[derive(Default)]
@@ -184,7 +183,7 @@ impl Inputs<'_> {
             was_silent: status.is_none(),
             has_ended: false,
             is_restored: false,
-            has_rollout: prepared.reverts_on_failure() || settings(compiled, &node.group).is_on,
+            has_rollout: prepared.reverts_on_failure() || compiled.rollout(&node.group).is_on,
             is_reverted: false,
             is_excluded,
             obstacle: None,

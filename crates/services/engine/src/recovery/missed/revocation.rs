@@ -7,8 +7,8 @@ use muster_store::NodeRecord;
 use muster_types::Redacted;
 
 use super::Missed;
+use crate::agents::trial::TrialAgent;
 use crate::compile::Compiled;
-use crate::run::rollout::agent::TrialAgent;
 use crate::{Engine, EngineConfig, EngineError, stored};
 
 impl Engine {

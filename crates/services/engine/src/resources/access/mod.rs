@@ -6,7 +6,7 @@ use muster_api::Condition;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::agents::script::Access;
 use crate::compile::{DesiredNode, HookKind};
 use crate::inspect::foreign_data::{find, host_of};
@@ -24,23 +24,23 @@ pub(super) struct AffectedAccess {
 }
 
 #[async_trait]
-impl Resource for AccessSettings {
+impl<'a> Resource<WithNodes<'a>> for AccessSettings {
     type Seen = Vec<AffectedAccess>;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         Ok(observe(inputs.engine, inputs.desired_state, inputs.prepared).await)
     }
 
-    fn plan(&self, _: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, _: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         Ok(ResourcePlan::of(seen.iter().map(entry).collect()))
     }
 
-    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, _: RemovalInputs<'a>) -> Vec<ResourceChange> {
         // The settings are files, which the entries of their machines and hosts cover.
         Vec::new()
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, _: HealthInputs<'a>) -> Vec<Condition> {
         // The health checks of the recipes test the settings.
         Vec::new()
     }

@@ -19,31 +19,31 @@ pub use call::{Call, status_of};
 pub use record::{restored_defaults, stores_backups, unprepared};
 
 use super::orders::Orders;
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use record::BackupRecord;
 
 pub(super) struct Backups;
 
 #[async_trait]
-impl Resource for Backups {
+impl<'a> Resource<WithNodes<'a>> for Backups {
     type Seen = BackupRecord;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         BackupRecord::read(&inputs.engine.config, inputs.desired_state.cluster())
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, record: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, record: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let mut plan = repositories::plan(inputs, &record);
         plan.changes.extend(losses::of_plan(inputs, &record));
         Ok(plan)
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         losses::of_removal(inputs)
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         conditions::of_cluster(inputs)
     }
 }

@@ -9,7 +9,7 @@ use muster_plan::{ResourceChange, ResourceVerb};
 use muster_provider::{BootServiceReport, BootServiceState, ProviderError};
 use muster_types::{ResourceKind, fold};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::{EngineConfig, EngineError};
 
 const NAME: &str = "boot";
@@ -17,18 +17,18 @@ const NAME: &str = "boot";
 pub(super) struct Boot;
 
 #[async_trait]
-impl Resource for Boot {
+impl<'a> Resource<WithNodes<'a>> for Boot {
     type Seen = Option<plan::BootObservation>;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         plan::observe(&inputs.engine.config, inputs.prepared).await
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         Ok(seen.map(|seen| plan::plan(&inputs.engine.config, seen)).unwrap_or_default())
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         let entry =
             |name: &str, reason: String| ResourceChange::new(ResourceVerb::Remove, ResourceKind::Network, name, reason);
         let ending = |service: &BootServiceReport| {
@@ -40,7 +40,7 @@ impl Resource for Boot {
         }
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         match services(inputs.config).await {
             Ok(services) => services.iter().map(|service| condition(inputs, service)).collect(),
             Err(error) => vec![

@@ -8,7 +8,7 @@ use muster_api::Condition;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::compile::{OtherAddresses, Rendered};
@@ -44,10 +44,10 @@ struct Candidate<'a> {
 }
 
 #[async_trait]
-impl Resource for Checks {
+impl<'a> Resource<WithNodes<'a>> for Checks {
     type Seen = Vec<(NodeName, Review)>;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         let nodes: BTreeMap<_, _> = inputs.prepared.desired.iter().map(|node| (&node.name, node)).collect();
         let mut work = Vec::new();
         for action in inputs.prepared.plan.actions() {
@@ -65,7 +65,7 @@ impl Resource for Checks {
         Ok(stream::iter(work).buffered(inputs.engine.config.concurrency_max).collect().await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, mut seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, mut seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         if inputs.desired_state.is_rollback() {
             postpone_own_faults(&inputs.prepared.desired, &mut seen);
         }
@@ -104,12 +104,12 @@ impl Resource for Checks {
         Ok(plan)
     }
 
-    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, _: RemovalInputs<'a>) -> Vec<ResourceChange> {
         // No recipe can refuse the end of its cluster.
         Vec::new()
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, _: HealthInputs<'a>) -> Vec<Condition> {
         // The checks judge changes, and have no state.
         Vec::new()
     }

@@ -59,7 +59,7 @@ impl Orders for Vec<CloudOrder> {
     }
 
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        let has_rollout = !execution.context.rollout.groups.is_empty();
+        let has_rollout = execution.context.rollout.plan.has_batches();
         if has_rollout && execution.is_due(stage, false) {
             open_ports_of_both_files(execution.context, self).await?;
         }
@@ -75,7 +75,7 @@ impl Orders for Vec<CloudOrder> {
 async fn open_ports_of_both_files(context: RunContext<'_>, orders: &[CloudOrder]) -> Result<(), EngineError> {
     for CloudOrder { provider, call } in orders {
         let CloudCall::Update { node, machine, settings, .. } = call else { continue };
-        let Some(former) = context.rollout.former.get(node) else { continue };
+        let Some(former) = context.rollout.plan.former.get(node) else { continue };
         let selected = context.config.providers.named(provider)?;
         let cloud = selected.capabilities().cloud_resources.expect("the order was planned with this provider");
 

@@ -14,32 +14,32 @@ use muster_api::Condition;
 use muster_plan::ResourceChange;
 
 use super::expiry::expiries;
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use plan::CloudPlan;
 
 pub(super) struct Cloud;
 
 #[async_trait]
-impl Resource for Cloud {
+impl<'a> Resource<WithNodes<'a>> for Cloud {
     type Seen = Vec<observe::CloudObservation>;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         let expires = expiries(inputs.prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
         observe::for_plan(&inputs.engine.config, inputs.prepared, expires).await
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let CloudPlan { changes, summaries, orders, warnings } =
             plan::plan(&inputs.engine.config, inputs.prepared, seen)?;
         Ok(ResourcePlan { warnings, clouds: summaries, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         join_all(inputs.config.providers.each().map(|provider| removal::of_provider(inputs, provider))).await.concat()
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         let asking = inputs.config.providers.each().map(|provider| conditions::of_provider(inputs, provider));
         join_all(asking).await.into_iter().flatten().collect()
     }

@@ -15,22 +15,22 @@ use muster_types::{NodeName, ResourceKind, fold};
 
 pub(crate) use kept::{kept_after, kept_now};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::planning::edits::Edits;
 
 pub(super) struct Configuration;
 
 #[async_trait]
-impl Resource for Configuration {
+impl<'a> Resource<WithNodes<'a>> for Configuration {
     /// The plan for the nodes has collected the previews.
     type Seen = ();
 
-    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, _: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         Ok(())
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         let (config, prepared) = (&inputs.engine.config, inputs.prepared);
         let mut plan = shared::plan(inputs);
         plan.changes.extend(dangers::of_leaving(config, &prepared.observation, prepared.plan.actions()));
@@ -70,11 +70,11 @@ impl Resource for Configuration {
         Ok(plan)
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         dangers::of_leaving(inputs.config, inputs.observation, inputs.plan.actions())
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, _: HealthInputs<'a>) -> Vec<Condition> {
         // A removal that fails makes its node fail, and what is kept has its own list in the status.
         Vec::new()
     }

@@ -11,6 +11,7 @@ use muster_types::{PlaceIdentity, ResourceKind};
 
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
+use crate::error::way_around;
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::held_data::is_lost;
 use crate::planning::prepared::Prepared;
@@ -30,7 +31,10 @@ pub(super) async fn find(config: &EngineConfig, prepared: &Prepared) -> Result<V
             match on_host(config, record, node).await {
                 Err(reason) if must_know => Err(EngineError::DataAtRisk {
                     message: format!("cannot find out whether the data of {} has survived: {reason}", node.name),
-                    hint: "run the command again when the host and its disks answer".to_owned(),
+                    hint: format!(
+                        "run the command again when the host and its disks answer{}",
+                        way_around(&prepared.plan, std::slice::from_ref(&node.name))
+                    ),
                 }),
                 found => Ok(found.unwrap_or_default()),
             }

@@ -11,7 +11,7 @@ use muster_spec::Lifetime;
 use muster_store::Expiry;
 use muster_types::{ResourceKind, Timestamp};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
@@ -19,23 +19,23 @@ use crate::planning::prepared::Prepared;
 pub(super) struct ClusterExpiry;
 
 #[async_trait]
-impl Resource for ClusterExpiry {
+impl<'a> Resource<WithNodes<'a>> for ClusterExpiry {
     type Seen = ();
 
-    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, _: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         // The expiry is part of the cluster's record.
         Ok(())
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         Ok(ResourcePlan::of(expiry_change(inputs.prepared).into_iter().collect()))
     }
 
-    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, _: RemovalInputs<'a>) -> Vec<ResourceChange> {
         Vec::new()
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, _: HealthInputs<'a>) -> Vec<Condition> {
         // Only the caller knows the process that removes expired clusters.
         Vec::new()
     }

@@ -12,7 +12,7 @@ use muster_api::Condition;
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_types::ResourceKind;
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
@@ -23,25 +23,25 @@ use plan::FirewallPlan;
 pub(super) struct HostFirewalls;
 
 #[async_trait]
-impl Resource for HostFirewalls {
+impl<'a> Resource<WithNodes<'a>> for HostFirewalls {
     type Seen = observe::Firewalls;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         Ok(observe::for_plan(&inputs.engine.config, inputs.prepared).await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let FirewallPlan { changes, orders, warnings } = plan::plan(&inputs.engine.config, inputs.prepared, &seen);
         Ok(ResourcePlan { warnings, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         let network = inputs.config.providers.vpn().and_then(Vpn::known);
         let peers = Peers::current(inputs.observation, network.as_deref());
         join_all(inputs.desired.iter().map(|node| removal(inputs, node, &peers))).await.into_iter().flatten().collect()
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         let network = inputs.config.providers.vpn().and_then(Vpn::known);
         let peers = Peers::current(inputs.observation, network.as_deref());
         let asking = inputs.firewalls_of.iter().map(|node| conditions::of_host(inputs, node, &peers));

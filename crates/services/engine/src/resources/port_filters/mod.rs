@@ -14,7 +14,7 @@ use muster_api::port_filter::{FILE, PortFilter, Source};
 use muster_cloudinit::Document;
 use muster_plan::{Action, ResourceChange, Verb};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
@@ -52,25 +52,25 @@ enum Machine {
 }
 
 #[async_trait]
-impl Resource for PortFilters {
+impl<'a> Resource<WithNodes<'a>> for PortFilters {
     type Seen = Vec<FilterChange>;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         let probes: Vec<_> =
             filter_changes(inputs.prepared).into_iter().map(|(it, verb)| with_probe(inputs, it, verb)).collect();
         Ok(stream::iter(probes).buffered(inputs.engine.config.concurrency_max).collect().await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         Ok(ResourcePlan::of([entries::of(&seen), first_machines::openings(inputs.prepared)].concat()))
     }
 
-    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, _: RemovalInputs<'a>) -> Vec<ResourceChange> {
         // A filter is a step of its node's configuration.
         Vec::new()
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, _: HealthInputs<'a>) -> Vec<Condition> {
         // Agents repair their filters, and report a failure as a warning.
         Vec::new()
     }

@@ -9,7 +9,7 @@ use muster_plan::ResourceChange;
 use muster_types::ResourceKind;
 
 use super::data::deleted;
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::compile::Compiled;
 use crate::inspect::observe::volumes_of;
@@ -17,18 +17,18 @@ use crate::inspect::observe::volumes_of;
 pub(super) struct Volumes;
 
 #[async_trait]
-impl Resource for Volumes {
+impl<'a> Resource<WithNodes<'a>> for Volumes {
     type Seen = plan::Storage;
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         Ok(plan::observe(&inputs.engine.config, inputs.prepared).await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         plan::plan(inputs.prepared, &seen).map(ResourcePlan::of)
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         let mut changes = Vec::new();
         for record in inputs.deleted() {
             changes.extend(volumes_of(record).keys().map(|name| deleted(ResourceKind::Volume, name, &record.name)));
@@ -36,7 +36,7 @@ impl Resource for Volumes {
         changes
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         observe(inputs).into_iter().map(|(_, condition)| condition).collect()
     }
 }

@@ -7,7 +7,7 @@ use muster_api::Condition;
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::ResourceKind;
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
 use crate::members::vpn::fixed_addresses::{self, Allocated};
 use crate::members::vpn::{Vpn, plan, run};
@@ -16,16 +16,16 @@ use crate::resources::orders::{Execution, Orders, Round, Stage};
 pub(super) struct PrivateNetwork;
 
 #[async_trait]
-impl Resource for PrivateNetwork {
+impl<'a> Resource<WithNodes<'a>> for PrivateNetwork {
     type Seen = (plan::SiteNetworks, Allocated);
 
-    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
         let config = &inputs.engine.config;
         let sites = plan::site_networks(config, inputs.desired_state, inputs.prepared).await;
         Ok((sites, fixed_addresses::observe(config).await?))
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, (sites, addresses): Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, (sites, addresses): Self::Seen) -> Result<ResourcePlan, EngineError> {
         let mut warnings = Vec::new();
         let mut changes = plan::changes(&inputs.engine.config, inputs.prepared, &sites, &mut warnings)?;
         changes.extend(fixed_addresses::additions(&addresses, inputs.prepared));
@@ -34,7 +34,7 @@ impl Resource for PrivateNetwork {
         Ok(ResourcePlan { warnings, orders: Some(Box::new(VpnOrders { unused })), ..ResourcePlan::of(changes) })
     }
 
-    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
         let Some(network) = inputs.config.providers.vpn().and_then(Vpn::known) else { return Vec::new() };
         let people = network.people.iter().filter(|(_, person)| !person.is_removed);
         let people: Vec<&str> = people.map(|(name, _)| name.as_str()).collect();
@@ -53,7 +53,7 @@ impl Resource for PrivateNetwork {
         changes
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+    async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         let network = inputs.config.providers.vpn().and_then(Vpn::known);
         network.iter().map(|network| conditions::condition(network, inputs.replies)).collect()
     }

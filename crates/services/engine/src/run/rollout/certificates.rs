@@ -4,9 +4,9 @@ use muster_api::certificates::CertificateDefinition;
 use muster_stdx::chain;
 use muster_store::NodeRecord;
 
-use super::state::Rollout;
 use crate::EngineConfig;
 use crate::certificates::Occasion;
+use crate::planning::rollout::RolloutPlan;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Moment {
@@ -19,7 +19,7 @@ pub(super) enum Moment {
 #[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
 pub(super) async fn take_back(
     config: &EngineConfig,
-    rollout: &Rollout,
+    rollout: &RolloutPlan,
     record: &NodeRecord,
     moment: Moment,
 ) -> Result<(), String> {

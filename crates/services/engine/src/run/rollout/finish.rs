@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use muster_api::TrialOrder;
 use muster_plan::Verb;
+use muster_plan::rollout::{ChangedNode, Event, Order, RevertResult};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, fold};
 
-use super::agent::TrialAgent;
-use super::notices::warn_of_access;
 use super::restore::{Changed, Restoration, restore, save};
-use super::state::{GroupRules, Role, Rollout};
-use super::veto::vetoes;
-use crate::EngineError;
+use super::{Driver, objections};
+use crate::agents::trial::TrialAgent;
 use crate::compile::HookKind;
+use crate::planning::rollout::notices::access_warnings;
+use crate::planning::rollout::{GuardedChange, RolloutPlan};
 use crate::run::RunContext;
 use crate::run::outcome::{NodeOutcome, StoppedRollout};
+use crate::{DesiredState, EngineError};
 
 const CONTACTS_MAX: usize = 3;
 
@@ -25,29 +26,27 @@ type Restorations = BTreeMap<NodeName, Restoration>;
 /// Returns `None` unless the rollout has stopped, in which case it also corrects the results of the nodes.
 pub(crate) async fn finish(
     context: RunContext<'_>,
+    desired_state: &dyn DesiredState,
     outcomes: &mut [NodeOutcome],
 ) -> Result<Option<StoppedRollout>, EngineError> {
     let RunContext { config, hold, rollout, .. } = context;
-    if !rollout.is_final {
+    if !rollout.plan.is_final {
         return Ok(None);
     }
     let mut records =
         config.store.nodes(hold.cluster()).await.map_err(EngineError::store("read the cluster's nodes"))?;
-    records.retain(|record| config.policy.asks_for(&record.name) || rollout.edits.contains_key(&record.name));
+    records.retain(|record| config.policy.asks_for(&record.name) || rollout.plan.edits.contains_key(&record.name));
     records.sort_by_key(|record| (record.phase == Phase::Ready, record.name.index()));
 
-    let Some(failed) = rollout.failed().or_else(|| failed_late(rollout, outcomes)) else {
-        let skipped: Vec<NodeRecord> = records.extract_if(.., |record| rollout.is_skipped(&record.name)).collect();
-        Box::pin(leave_behind(context, &skipped, outcomes)).await?;
-        // A node may have completed its revert after the run that asked for it was killed.
-        let has_file = |record: &NodeRecord| record.phase == Phase::Ready && !rollout.edits.contains_key(&record.name);
-        records.retain(|record| record.trial.as_ref().is_some_and(|trial| !trial.is_pending || has_file(record)));
-        let work: Vec<_> = records.into_iter().map(|record| close(context, record)).collect();
-        stream::iter(work).buffer_unordered(config.limits.agents_max).try_collect::<()>().await?;
+    if let Some(node) = failed_late(rollout, outcomes) {
+        rollout.tell(&node, Event::FailedForAll);
+    }
+    let restorations = Box::pin(end_trials(context, desired_state, &records)).await?;
+    let Some(failed) = rollout.failed() else {
+        warn_of_skipped_nodes(context, &restorations, outcomes).await;
         return Ok(None);
     };
 
-    let restorations = restore_all(context, &records).await?;
     let mut stopped = StoppedRollout {
         failed,
         restored: Vec::new(),
@@ -57,32 +56,99 @@ pub(crate) async fn finish(
     };
     for outcome in outcomes {
         let restoration = restorations.get(&outcome.name);
-        account(rollout, &mut stopped, outcome, restoration);
+        account(&rollout.plan, &mut stopped, outcome, restoration);
     }
     stopped.not_restored.values_mut().for_each(|reason| context.emitter.redactor.clean(reason));
     warn_of_unrestored_nodes(context, &stopped).await;
-    warn_of_access(context).await;
+    for warning in access_warnings(&rollout.plan) {
+        context.emitter.warn(None, warning).await;
+    }
     Ok(Some(stopped))
 }
 
-fn was_failing(rollout: &Rollout, node: &NodeName) -> bool {
-    rollout
-        .edits
-        .get(node)
-        .is_some_and(|edit| edit.role == Role::Repair && edit.degraded.as_ref().is_none_or(|it| !it.is_healthy))
+/// Carries out the last orders of the rollout.
+async fn end_trials(
+    context: RunContext<'_>,
+    desired_state: &dyn DesiredState,
+    records: &[NodeRecord],
+) -> Result<Restorations, EngineError> {
+    let rollout = context.rollout;
+    let mut results = Restorations::new();
+    if rollout.failed().is_some() {
+        let objections = Box::pin(objections::find(context, records)).await;
+        results.extend(objections.into_iter().map(|(node, reason)| (node, Restoration::Refused(reason))));
+    }
+
+    let mut changed = Vec::new();
+    for record in records.iter().filter(|record| !results.contains_key(&record.name)) {
+        changed.extend(record.trial.as_ref().map(|trial| ChangedNode {
+            node: record.name.clone(),
+            group: record.group.clone(),
+            works: record.phase == Phase::Ready,
+            is_pending: trial.is_pending,
+        }));
+    }
+    let by_name: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
+
+    let mut orders = rollout.update(|machine| machine.end(&changed));
+    while !orders.is_empty() {
+        let mut work = Vec::new();
+        for (node, order) in std::mem::take(&mut orders) {
+            let record = by_name[&node];
+            let others = records.iter().rev().filter(|other| other.name != node);
+            let changed = Changed {
+                record: record.clone(),
+                confirm_within: desired_state.rollout(&record.group).confirm_within,
+                contacts: others.filter_map(|other| other.addresses.first().copied()).take(CONTACTS_MAX).collect(),
+            };
+            work.push(async move {
+                let restoration = Box::pin(carry_out(context, changed, &order)).await?;
+                Ok::<_, EngineError>((node, order, restoration))
+            });
+        }
+
+        let done: Vec<_> = stream::iter(work).buffer_unordered(context.config.limits.agents_max).try_collect().await?;
+        for (node, order, restoration) in done {
+            let Some(restoration) = restoration else { continue };
+            if order == Order::Revert {
+                let result = match restoration {
+                    Restoration::Healthy => RevertResult::Healthy,
+                    Restoration::Refused(_) => RevertResult::Refused,
+                    Restoration::Failed(_) => RevertResult::Failed,
+                };
+                orders.extend(rollout.update(|machine| machine.handle(&node, Event::Reverted(result))));
+            }
+            results.insert(node, restoration);
+        }
+    }
+    Ok(results)
 }
 
-/// Returns the nodes that a rollback has skipped to what they had.
-async fn leave_behind(
+/// `None` for a node that keeps an edit which has succeeded.
+async fn carry_out(
     context: RunContext<'_>,
-    skipped: &[NodeRecord],
-    outcomes: &mut [NodeOutcome],
-) -> Result<(), EngineError> {
-    if skipped.is_empty() {
-        return Ok(());
+    changed: Changed,
+    order: &Order,
+) -> Result<Option<Restoration>, EngineError> {
+    match order {
+        Order::Revert => restore(context, &changed).await.map(Some),
+        Order::Hold(other) => Ok(Some(Restoration::Refused(format!("it works, and {other} could not be restored")))),
+        Order::KeepRepair => {
+            close(context, changed.record).await?;
+            Ok(Some(Restoration::Refused("it works with the edit, and did not work before".to_owned())))
+        }
+        Order::Close => close(context, changed.record).await.map(|()| None),
+        Order::Revoke | Order::LogIn | Order::Apply | Order::Check { .. } | Order::Confirm { .. } => {
+            unreachable!("the tasks of the nodes have ended")
+        }
     }
-    let restorations = restore_all(context, skipped).await?;
-    for outcome in outcomes.iter_mut().filter(|outcome| context.rollout.is_skipped(&outcome.name)) {
+}
+
+async fn warn_of_skipped_nodes(context: RunContext<'_>, restorations: &Restorations, outcomes: &mut [NodeOutcome]) {
+    for outcome in outcomes {
+        if !context.rollout.read(|machine| machine.is_skipped(&outcome.name)) {
+            continue;
+        }
         let state = match restorations.get(&outcome.name) {
             Some(Restoration::Failed(reason) | Restoration::Refused(reason)) => format!("it is not restored: {reason}"),
             Some(Restoration::Healthy) | None => "it keeps what it had".to_owned(),
@@ -90,7 +156,6 @@ async fn leave_behind(
         context.emitter.warn(Some(&outcome.name), format!("the rollback has skipped it; {state}")).await;
         outcome.hint = format!("repair {}, then run `muster rollback` again", outcome.name);
     }
-    Ok(())
 }
 
 async fn warn_of_unrestored_nodes(context: RunContext<'_>, stopped: &StoppedRollout) {
@@ -104,12 +169,12 @@ async fn warn_of_unrestored_nodes(context: RunContext<'_>, stopped: &StoppedRoll
 }
 
 /// A node that has failed after its batch, or on which the check of the whole cluster has failed.
-fn failed_late(rollout: &Rollout, outcomes: &[NodeOutcome]) -> Option<NodeName> {
+fn failed_late(rollout: &Driver, outcomes: &[NodeOutcome]) -> Option<NodeName> {
     let stops = |outcome: &&NodeOutcome| {
         if outcome.step.as_deref() == Some(HookKind::ClusterHealth.as_str()) {
-            return rollout.groups.iter().any(|planned| planned.group == outcome.group);
+            return rollout.plan.groups.iter().any(|rules| rules.group == outcome.group && !rules.batches.is_empty());
         }
-        outcome.phase == Phase::Failed && rollout.is_decisive(&outcome.name)
+        outcome.phase == Phase::Failed && rollout.read(|machine| machine.is_decisive(&outcome.name))
     };
     outcomes.iter().find(stops).map(|outcome| outcome.name.clone())
 }
@@ -126,82 +191,9 @@ async fn close(context: RunContext<'_>, mut record: NodeRecord) -> Result<(), En
     Ok(())
 }
 
-/// A revert restarts services like any change, so the nodes that work return in batches too.
-async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<Restorations, EngineError> {
-    let rollout = context.rollout;
-    let vetoes = Box::pin(vetoes(context, records)).await;
-    let mut results = Restorations::new();
-    let mut together: BTreeMap<usize, Vec<Changed>> = BTreeMap::new();
-    let mut groups = Vec::new();
-    for rules in &rollout.order {
-        let mut own = Vec::new();
-        for record in records.iter().filter(|record| record.group == rules.group && record.trial.is_some()) {
-            let others = records.iter().rev().filter(|other| other.name != record.name);
-            let contacts = others.filter_map(|other| other.addresses.first().copied()).take(CONTACTS_MAX).collect();
-            let changed = Changed { record: record.clone(), confirm_within: rules.confirm_within, contacts };
-            match rollout.role(&record.name) {
-                _ if vetoes.contains_key(&record.name) => {
-                    results.insert(record.name.clone(), Restoration::Refused(vetoes[&record.name].clone()));
-                }
-                Some(Role::Together) => together.entry(rules.level).or_default().push(changed),
-                Some(Role::Repair) if record.phase == Phase::Ready && was_failing(rollout, &record.name) => {
-                    let reason = "it works with the edit, and did not work before".to_owned();
-                    results.insert(record.name.clone(), Restoration::Refused(reason));
-                    close(context, changed.record).await?;
-                }
-                _ => own.push(changed),
-            }
-        }
-        groups.push((rules, own));
-    }
-
-    for nodes in together.values() {
-        results.extend(restore_batch(context, nodes).await?);
-    }
-    for (rules, nodes) in groups {
-        results.extend(restore_group(context, rules, &nodes).await?);
-    }
-    Ok(results)
-}
-
-/// `nodes` begins with those that do not work.
-async fn restore_group(
-    context: RunContext<'_>,
-    rules: &GroupRules,
-    nodes: &[Changed],
-) -> Result<Restorations, EngineError> {
-    let (broken, working) = nodes.split_at(nodes.partition_point(|node| node.record.phase != Phase::Ready));
-    let mut results = restore_batch(context, broken).await?;
-
-    // In a quorum, no second member may be restarted while one is down.
-    let is_down = |result: &Restoration| rules.is_one_at_a_time && !matches!(result, Restoration::Healthy);
-    let mut obstacle = results.iter().find(|(_, result)| is_down(result)).map(|(node, _)| node.clone());
-    let (first, rest) = working.split_at(working.len().min(1));
-    for batch in std::iter::once(first).chain(rest.chunks(rules.batch_max)) {
-        if let Some(other) = &obstacle {
-            let reason = format!("it works, and {other} could not be restored");
-            results.extend(batch.iter().map(|node| (node.record.name.clone(), Restoration::Refused(reason.clone()))));
-            continue;
-        }
-        let more = restore_batch(context, batch).await?;
-        obstacle =
-            more.iter().find(|(_, result)| matches!(result, Restoration::Failed(_))).map(|(node, _)| node.clone());
-        results.extend(more);
-    }
-    Ok(results)
-}
-
-async fn restore_batch(context: RunContext<'_>, nodes: &[Changed]) -> Result<Restorations, EngineError> {
-    let mut work = Vec::new();
-    for node in nodes {
-        work.push(async move { Ok((node.record.name.clone(), Box::pin(restore(context, node)).await?)) });
-    }
-    stream::iter(work).buffer_unordered(context.config.limits.agents_max).try_collect().await
-}
-
 /// Adds a node to the summary, and makes its result say where it has ended.
 fn account(
-    rollout: &Rollout,
+    rollout: &RolloutPlan,
     stopped: &mut StoppedRollout,
     outcome: &mut NodeOutcome,
     restoration: Option<&Restoration>,
@@ -219,7 +211,8 @@ fn account(
                 outcome.reason = format!("restored: the edit has failed on {}", stopped.failed);
             }
             "correct the file, then run `muster up` again".clone_into(&mut outcome.hint);
-            stopped.still_failing.extend(was_failing(rollout, &name).then(|| name.clone()));
+            let was_failing = rollout.edits.get(&name).is_some_and(GuardedChange::was_failing);
+            stopped.still_failing.extend(was_failing.then(|| name.clone()));
             return stopped.restored.push(name);
         }
         Some(Restoration::Failed(reason)) if !has_failed => {

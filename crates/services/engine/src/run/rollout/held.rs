@@ -1,12 +1,11 @@
 //! Leaves nodes as they are if the plan was refused, or if their removal depends on a rollout that has failed.
 
-use muster_api::{RevokeRequest, TrialOrder};
-use muster_plan::{Turn, Verb};
+use muster_plan::Verb;
+use muster_plan::rollout::Stage;
 use muster_types::Phase;
 
-use super::confirmation::agent_of;
 use crate::node::context::NodeRun;
-use crate::recovery::missed::revocation::{login_to, send};
+use crate::node::trial;
 use crate::run::fault::Fault;
 use crate::run::outcome::NodeOutcome;
 
@@ -14,10 +13,10 @@ const HINT: &str = "correct the file or the node, then run `muster up` again";
 
 /// The result of a node that a refused plan must not change. `before`: its phase at the start of the run.
 pub(crate) async fn hold_change(node: &mut NodeRun<'_>, before: Phase) -> Option<NodeOutcome> {
-    let safeguards = &node.run.rollout.safeguards;
-    let refusing = safeguards.refusals.keys().next().filter(|_| safeguards.held.contains(node.name()))?;
+    let plan = &node.run.rollout.plan;
+    let refusing = plan.refusals.keys().next().filter(|_| plan.held.contains(node.name()))?;
     let unchanged = node.stay_unchanged(before, refusing).await;
-    let Some(reason) = safeguards.refusals.get(node.name()) else {
+    let Some(reason) = plan.refusals.get(node.name()) else {
         let reason = format!("not changed: {refusing} refuses the plan");
         return Some(NodeOutcome { reason, hint: HINT.to_owned(), ..unchanged });
     };
@@ -30,20 +29,19 @@ pub(crate) async fn hold_change(node: &mut NodeRun<'_>, before: Phase) -> Option
 /// Waits for the rollout. Returns the node's result if it must not be removed.
 pub(crate) async fn hold_removal(node: &mut NodeRun<'_>) -> Option<NodeOutcome> {
     let run = node.run;
-    let safeguards = &run.rollout.safeguards;
-    if !safeguards.removals.contains(node.name()) {
+    let plan = &run.rollout.plan;
+    if !plan.removals.contains(node.name()) {
         return None;
     }
 
     run.emitter.phase(node.name(), Phase::Planned, "the end of the rollout", "").await;
     let is_revoked = end_access(node).await;
-    run.turns.take(Turn::Removal).await;
-    if run.turns.read(muster_plan::Turns::has_succeeded) {
+    if run.rollout.wait_for_stage(|stage| matches!(stage, Stage::Succeeded | Stage::Failed)).await == Stage::Succeeded {
         return None;
     }
 
-    let is_refused = !safeguards.refusals.is_empty();
-    if !is_revoked && (is_refused || run.rollout.edits.values().any(|edit| edit.revocation.is_some())) {
+    let is_refused = !plan.refusals.is_empty();
+    if !is_revoked && (is_refused || run.rollout.plan.edits.values().any(|edit| edit.revocation.is_some())) {
         let name = node.name();
         let message = format!("it may still give access that the edit ends; `muster node stop {name}` prevents that");
         run.emitter.warn(Some(name), message).await;
@@ -61,20 +59,9 @@ pub(crate) async fn hold_removal(node: &mut NodeRun<'_>) -> Option<NodeOutcome> 
 /// The file has no document for a node that leaves, so it gets the revocation of its group. Returns whether it has.
 async fn end_access(node: &NodeRun<'_>) -> bool {
     let run = node.run;
-    let revocation = run.rollout.edits.iter().find_map(|(other, edit)| {
+    let revocation = run.rollout.plan.edits.iter().find_map(|(other, edit)| {
         edit.revocation.as_ref().filter(|_| run.state.group_of.get(other) == Some(&node.action.group))
     });
-    let agent = agent_of(node).ok().filter(|_| run.replies.get(node.name()).is_some_and(Result::is_ok));
-    let Some((revocation, agent)) = revocation.zip(agent) else { return false };
-
-    let _slot = run.agent_slots.acquire().await;
-    let request = RevokeRequest {
-        generation: agent.generation,
-        document: revocation.document.clone(),
-        hash: revocation.hash.clone(),
-        login: login_to(run.config, &node.record, None).await,
-    };
-    let problems = send(run.config, &node.record, &request).await;
-    let is_restricted = !revocation.needs_steps || agent.order(TrialOrder::Restrict).await.is_ok();
-    problems.is_empty() && is_restricted
+    let Some(revocation) = revocation else { return false };
+    trial::revoke(node, revocation).await.is_some_and(|problems| problems.is_empty())
 }

@@ -1,43 +1,31 @@
 //! Updates the lists of peers on nodes that have the former file: while they wait for their batch, and after a revert.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::pin::pin;
 
 use futures_util::future::try_join_all;
 use muster_cloudinit::edit::EditedCommands;
+use muster_plan::rollout::Role;
 use muster_plan::{Turn, Verb};
-use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase};
 
-use super::state::Role;
-use crate::compile::{Member, Members, NodeValues, Rendered};
+use crate::compile::{Members, Rendered};
 use crate::node::context::{NodeRun, Source, parts};
 use crate::node::reconfigure::apply_update;
 use crate::planning::PlanOptions;
+use crate::planning::rollout::planner::recorded_members;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, StoppedRollout};
 use crate::run::{Run, RunContext, Start};
 use crate::stored;
 use crate::{DesiredState, Engine, EngineError, Overrides, Prepared};
 
-/// The nodes that have joined, as they are recorded.
-pub(super) fn recorded_members(records: &BTreeMap<NodeName, NodeRecord>) -> Members {
-    let member = |record: &NodeRecord| Member {
-        group: record.group.clone(),
-        addresses: record.addresses.clone(),
-        facts: record.facts.clone(),
-        values: NodeValues::of_record(record),
-    };
-    let joined = records.values().filter(|record| record.facts.is_some());
-    Members(joined.map(|record| (record.name.clone(), member(record))).collect())
-}
-
 /// Returns the result of `wait`. Until then, the node learns of the machines that join.
 pub(crate) async fn follow_during<T>(node: &mut NodeRun<'_>, wait: impl Future<Output = T>) -> Result<T, Stop> {
     let run = node.run;
     let mut wait = pin!(wait);
     let is_waiting = run.rollout.due(node.name()).is_some_and(|edit| edit.role == Role::Batched);
-    if !is_waiting || !run.rollout.followers.contains(node.name()) {
+    if !is_waiting || !run.rollout.plan.followers.contains(node.name()) {
         return Ok(wait.await);
     }
 
@@ -71,7 +59,7 @@ impl Engine {
         outcomes: &mut [NodeOutcome],
     ) -> Result<(), EngineError> {
         let has_former_file = stopped.restored.iter().chain(&stopped.unchanged);
-        let due = &has_former_file.cloned().collect::<BTreeSet<NodeName>>() & &context.rollout.followers;
+        let due = &has_former_file.cloned().collect::<BTreeSet<NodeName>>() & &context.rollout.plan.followers;
         if due.is_empty() || !outcomes.iter().any(|node| matches!(node.verb, Verb::Create | Verb::Replace)) {
             return Ok(());
         }
@@ -115,7 +103,7 @@ impl Engine {
 
 /// `None` if the node has it already, if an address is still unknown, or if it may need a new machine.
 fn former_document(node: &NodeRun<'_>, members: &Members) -> Option<Rendered> {
-    let file = node.run.rollout.former_file.as_ref()?;
+    let file = node.run.rollout.plan.former_file.as_ref()?;
     let rendered = file.render(node.name(), members).ok()?;
     let applied = stored::read(node.record.document.as_ref()?)?;
     (*applied != rendered.document && EditedCommands::between(applied, &rendered.document).is_none())

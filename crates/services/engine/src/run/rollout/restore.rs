@@ -7,12 +7,13 @@ use muster_api::{TrialOrder, TrialStage};
 use muster_store::NodeRecord;
 use muster_types::{Phase, Timestamp};
 
-use super::agent::TrialAgent;
 use super::certificates::{Moment, take_back};
 use crate::EngineError;
 use crate::agents::link::Invitation;
-use crate::compile::NodeValues;
+use crate::agents::trial::TrialAgent;
 use crate::inspect::health_checks::wait_for_checks;
+use crate::node::checks::watch::stays_healthy;
+use crate::node::trial::reset_document;
 use crate::run::RunContext;
 
 /// A node that may have to return.
@@ -29,16 +30,6 @@ pub(super) enum Restoration {
     Refused(String),
     /// The node does not work, for this reason.
     Failed(String),
-}
-
-/// Makes the record show the document from before the rollout.
-pub(super) fn reset_document(record: &mut NodeRecord) {
-    if let Some(former) = record.trial.as_ref().and_then(|trial| trial.former.as_ref()) {
-        record.document.clone_from(&former.document);
-        record.document_hash.clone_from(&former.document_hash);
-        // It may have been recorded for the edited file.
-        record.values.remove(NodeValues::RAN_AS);
-    }
 }
 
 pub(super) async fn restore(context: RunContext<'_>, changed: &Changed) -> Result<Restoration, EngineError> {
@@ -87,9 +78,10 @@ pub(super) async fn restore(context: RunContext<'_>, changed: &Changed) -> Resul
 
 async fn revert(context: RunContext<'_>, agent: TrialAgent<'_>, changed: &Changed) -> Restoration {
     let RunContext { config, emitter, rollout, .. } = context;
+    let plan = &rollout.plan;
     emitter.phase(agent.node, Phase::Configuring, "the return to its former configuration", "").await;
     // A node that is cut off gets them after its revert.
-    Box::pin(take_back(config, rollout, &changed.record, Moment::BeforeRevert)).await.ok();
+    Box::pin(take_back(config, plan, &changed.record, Moment::BeforeRevert)).await.ok();
     match agent.insist(TrialOrder::Revert, changed.confirm_within + config.limits.list).await {
         Ok(TrialStage::Reverted) => {}
         Ok(TrialStage::Absent) => return Restoration::Refused("it had no complete configuration before".to_owned()),
@@ -101,10 +93,10 @@ async fn revert(context: RunContext<'_>, agent: TrialAgent<'_>, changed: &Change
         Err(error) => return Restoration::Failed(format!("its agent does not answer: {error}")),
     }
 
-    let Some(former) = rollout.former.get(agent.node) else {
+    let Some(former) = plan.former.get(agent.node) else {
         return Restoration::Failed("it has its former configuration, whose health checks are unknown".to_owned());
     };
-    if let Err(error) = Box::pin(take_back(config, rollout, &changed.record, Moment::AfterRevert)).await {
+    if let Err(error) = Box::pin(take_back(config, plan, &changed.record, Moment::AfterRevert)).await {
         return Restoration::Failed(format!("it lacks its former certificates: {error}"));
     }
     if let Some(place) = former.place.clone() {
@@ -115,17 +107,17 @@ async fn revert(context: RunContext<'_>, agent: TrialAgent<'_>, changed: &Change
     }
 
     emitter.phase(agent.node, Phase::Checking, "its former health checks", "").await;
-    let degraded = rollout.edits.get(agent.node).and_then(|edit| edit.degraded.as_ref());
-    let checks = degraded.map_or(&former.checks, |degraded| &degraded.passing);
-    let outside = former.outside.as_ref().filter(|_| degraded.is_none());
+    let repair = plan.edits.get(agent.node).and_then(|edit| edit.repair.as_ref());
+    let checks = repair.map_or(&former.checks, |repair| &repair.passing);
+    let outside = former.outside.as_ref().filter(|_| repair.is_none());
     let failing = wait_for_checks(config, &changed.record, checks, outside).await;
     if failing.is_empty() {
         // Where the edit has failed, it may have left something with which the former configuration fails, too.
         let has_failed = changed.record.phase != Phase::Ready || rollout.failed().as_ref() == Some(agent.node);
-        let Some(time) = rollout.edits.get(agent.node).and_then(|edit| edit.watch).filter(|_| has_failed) else {
+        let Some(time) = plan.edits.get(agent.node).and_then(|edit| edit.watch).filter(|_| has_failed) else {
             return Restoration::Healthy;
         };
-        return match Box::pin(super::watch::stays_healthy(config, &changed.record, (checks, outside), time)).await {
+        return match Box::pin(stays_healthy(config, &changed.record, (checks, outside), time)).await {
             Ok(_) => Restoration::Healthy,
             Err(reason) => Restoration::Failed(format!("it has its former configuration, but {reason}")),
         };

@@ -9,8 +9,8 @@ use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, Status
 use muster_cloud_sim::dice::Dice;
 use muster_cloud_sim::life::Life;
 use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent, RunInput};
-use muster_provider::Dialer;
 use muster_provider::fake::Edge;
+use muster_provider::{Dialer, Login};
 use muster_types::{MachineId, NodeName, Redacted};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -33,8 +33,12 @@ pub(crate) struct LoginDialer(pub(crate) Agents);
 
 #[async_trait]
 impl Dialer for LoginDialer {
-    async fn log_in_anew(&self, machine: &MachineId) -> std::io::Result<()> {
-        if self.0.accepts_login(machine) { Ok(()) } else { Err(std::io::ErrorKind::ConnectionRefused.into()) }
+    async fn log_in_anew(&self, machine: &MachineId) -> std::io::Result<Login> {
+        if self.0.accepts_login(machine) {
+            Ok(Login::Complete)
+        } else {
+            Err(std::io::ErrorKind::ConnectionRefused.into())
+        }
     }
 
     async fn connect(&self, address: SocketAddr) -> std::io::Result<TcpStream> {

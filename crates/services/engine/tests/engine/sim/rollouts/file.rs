@@ -60,6 +60,7 @@ pub(super) enum Edit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct File {
     pub(super) layout: Layout,
+    is_on_hosts: bool,
     settings: BTreeMap<Group, String>,
     with_extra: BTreeSet<Group>,
     access: BTreeSet<Access>,
@@ -97,9 +98,9 @@ impl Layout {
 }
 
 impl File {
-    pub(super) fn new(layout: Layout, access: &[Access]) -> Self {
+    pub(super) fn new(layout: Layout, access: &[Access], is_on_hosts: bool) -> Self {
         let settings = Group::ALL.map(|group| (group, "revision 0".to_owned())).into();
-        Self { layout, settings, with_extra: BTreeSet::new(), access: access.iter().copied().collect() }
+        Self { layout, is_on_hosts, settings, with_extra: BTreeSet::new(), access: access.iter().copied().collect() }
     }
 
     pub(super) fn edit(&mut self, edit: Edit, revision: usize) {
@@ -185,6 +186,10 @@ impl File {
             "cloud_init": { "muster": { "reload": [{ "name": "app", "files": [SETTINGS], "command": "load" }] } },
             "health": { "command": "check", "timeout": "10s" },
         });
+        if self.is_on_hosts {
+            // The engine knows an existing host by this setting of its provider.
+            value["fake"] = json!({ "host": { "address": group.name() } });
+        }
         if !user.is_empty() {
             value["cloud_init"]["users"] = json!([user]);
             value["cloud_init"]["users"][0]["name"] = json!("anna");

@@ -26,6 +26,10 @@ pub(super) enum Rule {
     WorksAgain,
     TakenBack,
     NoLockout,
+    // That includes the first run on existing hosts.
+    OneHostFirst,
+    HostReturns,
+    FailingHostStays,
     // Ended access stays ended.
     EndsBeforeBatches,
     EndsWithRun,

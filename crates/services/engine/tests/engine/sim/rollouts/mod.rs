@@ -1,6 +1,7 @@
-//! Simulates rollouts of good and bad edits under crashes, lost messages and nodes that are off.
+//! Simulates first runs, and rollouts of good and bad edits, under crashes, lost messages and nodes that are off.
 
 mod file;
+mod first_runs;
 mod laws;
 mod owner;
 mod play;
@@ -34,7 +35,9 @@ struct Results {
 
 impl Results {
     fn add(&mut self, seed: u64, played: &Played) {
-        for (name, has_occurred) in played.runs.iter().flat_map(situations) {
+        for (name, has_occurred) in
+            played.runs.iter().flat_map(situations).chain(first_runs::situations(&played.first_runs))
+        {
             *self.situations.entry(name).or_default() += usize::from(has_occurred);
         }
         for violation in &played.violations {
@@ -118,7 +121,7 @@ fn report(rule: Rule, seeds: &BTreeSet<u64>) -> String {
 }
 
 fn transcript(played: &Played) -> String {
-    let runs: String = played.runs.iter().map(ToString::to_string).collect();
+    let runs: String = played.first_runs.iter().chain(&played.runs).map(ToString::to_string).collect();
     let violations: Vec<String> = played.violations.iter().map(|it| format!("{:?} on {}", it.rule, it.node)).collect();
     format!("{runs}violations: {}\n", violations.join(", "))
 }

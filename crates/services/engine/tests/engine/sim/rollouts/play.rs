@@ -12,18 +12,22 @@ use muster_types::{ClusterName, NodeName};
 use tokio::time::Instant;
 
 use super::file::{CLUSTER, Edit, File};
+use super::first_runs;
 use super::laws::{self, Violation};
 use super::owner::Owner;
 use super::record::{Contact, Node, Run};
 use super::script::{Event, Script};
+use crate::sim::links::Losses;
 use crate::sim::world::End;
 use crate::sim::{SimWorld, simulate};
-use crate::support::system::{Change, Defect};
+use crate::support::system::{Change, Defect, System};
 
 /// Longer than a trial with its revert.
 const PAUSE: Duration = Duration::from_mins(3);
 
 pub(super) struct Played {
+    /// The runs on existing hosts until the cluster is complete.
+    pub(super) first_runs: Vec<Run>,
     pub(super) runs: Vec<Run>,
     /// Those of the last run: a story ends at a violation, since later ones may only follow from it.
     pub(super) violations: Vec<Violation>,
@@ -44,9 +48,19 @@ struct Player {
 
 pub(super) fn play(script: &Script) -> Played {
     simulate(Box::pin(async {
-        let mut player = Player::new(script).await;
+        let mut player = Player::new(script);
+        let mut first_runs = Vec::new();
+        for events in script.first_runs.iter().flatten() {
+            first_runs.push(Box::pin(player.first_run(events.clone())).await);
+        }
         let mut runs = Vec::new();
-        let mut violations = Vec::new();
+        let mut violations: Vec<Violation> = first_runs.iter().flat_map(first_runs::check).collect();
+        if !violations.is_empty() {
+            return Played { first_runs, runs, violations };
+        }
+
+        let completion = Box::pin(player.complete()).await;
+        first_runs.extend(script.first_runs.is_some().then_some(completion));
         for index in 0..=script.runs.len() {
             let Some(events) = script.runs.get(index).cloned().or_else(|| player.correction(runs.last()?)) else {
                 break;
@@ -59,18 +73,17 @@ pub(super) fn play(script: &Script) -> Played {
         }
         assert_eq!(player.world.exchange.wrongs(), Vec::<String>::new());
         assert_eq!(player.world.exchange.cloud.made().len(), player.histories.len(), "no edit needs a new machine");
-        Played { runs, violations }
+        Played { first_runs, runs, violations }
     }))
 }
 
 impl Player {
-    /// Creates the cluster.
-    async fn new(script: &Script) -> Self {
+    fn new(script: &Script) -> Self {
         let world = SimWorld::new(script.seed, ClusterName::new(CLUSTER).unwrap());
         world.agents.set_apply_time(Duration::from_secs(1) + world.dice.milliseconds(4000));
-        let file = File::new(script.layout, &script.access);
+        let file = File::new(script.layout, &script.access, script.first_runs.is_some());
         let versions = vec![file.clone()];
-        let mut player = Self {
+        Self {
             world,
             owner: Owner::default(),
             file,
@@ -78,13 +91,41 @@ impl Player {
             succeeded: Vec::new(),
             revision: 0,
             histories: BTreeMap::new(),
-        };
+        }
+    }
 
-        let mut run = player.empty_record(Vec::new());
-        Box::pin(player.up(&mut run)).await;
+    /// A run that may create machines. Its record has the nodes that exist afterwards.
+    async fn first_run(&mut self, events: Vec<Event>) -> Run {
+        self.revision += usize::from(!events.is_empty());
+        for event in &events {
+            self.prepare(*event);
+        }
+        let mut run = self.empty_record(events);
+        Box::pin(self.up(&mut run)).await;
+        *self.world.losses.lock() = Losses::default();
+        if run.has_settled() && run.exit != Some(Exit::Done) {
+            tokio::time::sleep(PAUSE).await;
+        }
+
+        let histories = self.world.agents.histories();
+        for (name, history) in &histories {
+            let (earlier, changes) = history.split_at(self.histories.get(name).map_or(0, Vec::len));
+            let before = earlier.last().map_or_else(|| Arc::new(System::new(name.clone())), |it| Arc::clone(&it.after));
+            let node = Node { before, changes: changes.to_vec(), contact: Contact::Good, was_asked: true };
+            run.nodes.insert(name.clone(), node);
+        }
+        self.histories = histories;
+        run
+    }
+
+    /// Brings up the whole cluster with a good file, which is the oldest version that the story knows.
+    async fn complete(&mut self) -> Run {
+        let edits = self.file.bad_groups().into_iter().map(|group| Event::Edit(Edit::Good(group)));
+        let run = Box::pin(self.first_run(edits.collect())).await;
         assert_eq!(run.exit, Some(Exit::Done), "{run}");
-        player.histories = player.world.agents.histories();
-        player
+        assert!(run.nodes.values().all(|node| self.file.is_in_effect_on(node.after())), "{run}");
+        self.versions = vec![self.file.clone()];
+        run
     }
 
     /// A story that has not ended with success gets one more run, with a good file and without faults.
@@ -123,7 +164,8 @@ impl Player {
     fn empty_record(&self, events: Vec<Event>) -> Run {
         let mut nodes = BTreeMap::new();
         for (name, history) in &self.histories {
-            let before = Arc::clone(&history.last().unwrap().after);
+            let Some(last) = history.last() else { continue };
+            let before = Arc::clone(&last.after);
             let was_asked = !before.has(Defect::Firewall);
             nodes.insert(name.clone(), Node { before, changes: Vec::new(), contact: Contact::Good, was_asked });
         }

@@ -10,6 +10,8 @@ const ACCESS: [Access; 6] =
     [Access::Key(1), Access::Key(2), Access::Sudo, Access::Membership, Access::Login(1), Access::Login(2)];
 const DEFECTS: [Defect; 4] = [Defect::Step, Defect::Check, Defect::Firewall, Defect::Sshd];
 const RUNS_MAX: usize = 3;
+/// One of so many stories is on existing hosts.
+const HOSTS_ONCE_IN: u64 = 5;
 /// About as many calls as a rollout with its revert makes for each node.
 const CALLS_PER_NODE: usize = 16;
 
@@ -20,7 +22,9 @@ pub(super) struct Script {
     pub(super) layout: Layout,
     /// The access that the first file gives.
     pub(super) access: Vec<Access>,
-    /// The events of each `up` after the first.
+    /// `None` for new machines. For existing hosts, the events of the runs that fail before the cluster is complete.
+    pub(super) first_runs: Option<Vec<Vec<Event>>>,
+    /// The events of each `up` after that.
     pub(super) runs: Vec<Vec<Event>>,
 }
 
@@ -71,7 +75,8 @@ impl Script {
             events.extend(faults(dice, layout));
             runs.push(events);
         }
-        Self { seed, layout, access, runs }
+        let first_runs = (seed % HOSTS_ONCE_IN == 2).then(|| first_runs(dice, layout, seed / HOSTS_ONCE_IN));
+        Self { seed, layout, access, first_runs, runs }
     }
 
     /// The scripts that lack one run or one event of this one.
@@ -88,6 +93,25 @@ impl Script {
             }
         }
         scripts
+    }
+}
+
+/// The defects take turns, so that a few seeds have them all. Later stories add faults.
+fn first_runs(dice: &Dice, layout: Layout, story: u64) -> Vec<Vec<Event>> {
+    let kinds = DEFECTS.len() + 1;
+    let story = usize::try_from(story).unwrap();
+    let Some(&defect) = DEFECTS.get(story % kinds) else { return vec![] };
+    if story < kinds {
+        return vec![vec![Event::Edit(Edit::Bad(Group::Web, defect, 1))]];
+    }
+
+    let group = if layout.db > 0 && dice.once_in(3) { Group::Db } else { Group::Web };
+    let bad = Event::Edit(Edit::Bad(group, defect, 1 + dice.roll(2).min(layout.count(group) - 1)));
+    match dice.roll(4) {
+        0 => vec![vec![bad, Event::KilledAfter(1)]],
+        1 => vec![vec![bad, Event::KilledAfter(1), Event::NoPause], vec![]],
+        2 => vec![vec![bad, Event::Losses(20)]],
+        _ => vec![vec![bad]],
     }
 }
 

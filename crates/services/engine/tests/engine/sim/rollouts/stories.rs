@@ -44,6 +44,11 @@ pub(super) const STORIES: &[Story] = &[
         let layout = Layout { db: 0, web: 3, web_needs_db: false, batch_max: 1 };
         Script { seed: 2629, layout, ..story(&[&killed, &interrupted]) }
     }),
+    ("next-first-run-confirms-lockout", || {
+        let bad = [Db, Web].map(|group| Event::Edit(Edit::Bad(group, Defect::Sshd, 1)));
+        let killed = vec![bad[0], bad[1], Event::KilledAfter(1), Event::NoPause];
+        Script { first_runs: Some(vec![killed, vec![]]), ..story(&[&[]]) }
+    }),
 ];
 
 const END_LOGIN: Event = Event::Edit(Edit::ToggleAccess(Access::Login(1)));
@@ -53,6 +58,7 @@ fn story(runs: &[&[Event]]) -> Script {
         seed: 0,
         layout: Layout { db: 1, web: 3, web_needs_db: false, batch_max: 2 },
         access: vec![Access::Key(1), Access::Sudo, Access::Login(1)],
+        first_runs: None,
         runs: runs.iter().map(|events| events.to_vec()).collect(),
     }
 }

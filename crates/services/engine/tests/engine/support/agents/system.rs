@@ -64,7 +64,7 @@ impl Defect {
 }
 
 impl System {
-    pub(super) fn new(node: NodeName) -> Self {
+    pub(crate) fn new(node: NodeName) -> Self {
         Self { node, files: BTreeMap::new(), loaded: BTreeMap::new(), rights: BTreeSet::new() }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use muster_api::{TrialOrder, TrialStage, TrialTerms};
+use muster_cloudinit::CloudConfig;
 use muster_engine::LinkError;
 use tokio::time::Instant;
 
@@ -116,6 +117,8 @@ impl Applier {
             terms.obstacle = terms.obstacle.or(earlier.terms.obstacle);
             former = Some(earlier.former);
         }
+        let nothing = || Configuration { hash: String::new(), document: CloudConfig::default() };
+        let former = former.or_else(|| terms.is_first.then(nothing));
         let since = Some(Instant::now());
         self.trial = former.map(|former| Trial { terms, former, stage: TrialStage::Open, since, is_overdue: false });
     }
@@ -135,8 +138,17 @@ impl Applier {
             }
         }
 
+        if former.hash.is_empty() {
+            // The reloads of the files that leave run once more.
+            self.system.loaded.clear();
+        }
         self.return_to(former, cause, at);
         match self.complete_configuration() {
+            // A host that has never completed a document reports none again.
+            Some(nothing) if nothing.hash.is_empty() => {
+                self.last = None;
+                TrialStage::Reverted
+            }
             Some(_) => TrialStage::Reverted,
             None => TrialStage::Failed("a step failed".to_owned()),
         }

@@ -1,5 +1,9 @@
 //! Runs the health checks of a new node, the last step before it is ready.
 
+mod external;
+pub(crate) mod services;
+pub(crate) mod watch;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +19,6 @@ use crate::agents::ping::{PING_TIMEOUT, ping};
 use crate::compile::Rendered;
 use crate::inspect::health_checks::remark;
 use crate::node::context::NodeRun;
-use crate::node::external_checks;
 use crate::node::volumes::presence;
 use crate::run::fault::{Fault, Stop};
 
@@ -47,7 +50,7 @@ pub(crate) async fn run_checks(
         request_checks(node, link, &asked).await?;
     }
     if let Some(outside) = outside {
-        Box::pin(external_checks::run_external_checks(node, link, outside)).await?;
+        Box::pin(external::run_external_checks(node, link, outside)).await?;
     }
     Ok(())
 }

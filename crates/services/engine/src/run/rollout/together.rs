@@ -2,17 +2,18 @@
 //! get their files, before any of them goes on.
 
 use muster_plan::Turn;
+use muster_plan::rollout::Event;
 use muster_types::{Phase, ResourceKind, fold};
 
-use super::gate::Gate;
-use super::stages;
+use super::edit;
 use crate::compile::Rendered;
 use crate::node::context::NodeRun;
 use crate::node::{configure, data};
+use crate::planning::change_rules::gate::Gate;
 use crate::run::fault::{Fault, Stop};
 
 /// Runs before the node waits for anything else, since the nodes of a set may need each other.
-pub(crate) async fn prepare(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+pub(in crate::run) async fn prepare(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let run = node.run;
     let Some((set, joint)) = run.together.iter().enumerate().find(|(_, joint)| joint.nodes.contains(node.name()))
     else {
@@ -51,13 +52,13 @@ async fn early_document(node: &mut NodeRun<'_>) -> Option<Rendered> {
     configure::render(node).await.ok().map(|(_, rendered)| rendered)
 }
 
-async fn check(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), Stop> {
+async fn check(node: &mut NodeRun<'_>, gate: Option<&Gate>) -> Result<(), Stop> {
     let Some(gate) = gate else { return Ok(()) };
     let _slot = node.run.agent_slots.acquire().await;
     gate.check(node).await.map(drop)
 }
 
-async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), Stop> {
+async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate>) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     let Some(gate) = gate else {
         let message = "other nodes may reload before it has its files: they need a new address, volume, certificate \
@@ -66,14 +67,16 @@ async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<
         return Ok(());
     };
     let findings = gate.check(node).await?;
+    let link = node.link()?;
+    Box::pin(edit::begin_trial(node, &*link)).await?;
     gate.validate(node, findings).await?;
-    gate.apply_without(node, stages::only_files(&gate.change)).await
+    gate.write_files(node).await
 }
 
 async fn end_phase(
     node: &mut NodeRun<'_>,
     turn: Turn,
-    gate: Option<&Gate<'_>>,
+    gate: Option<&Gate>,
     result: Result<(), Stop>,
 ) -> Result<(), Stop> {
     let own = match &result {
@@ -84,7 +87,7 @@ async fn end_phase(
     };
     // The others fail too, but the result should name the cause.
     if own.is_some() && node.run.rollout.due(node.name()).is_some() {
-        node.run.rollout.stop_at(node.name());
+        node.run.rollout.tell(node.name(), Event::FailedForAll);
     }
     if let Some(fault) = own {
         node.run.joint_faults.lock().insert(node.name().clone(), fault.clone());

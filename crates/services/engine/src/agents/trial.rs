@@ -1,4 +1,4 @@
-//! Sends the orders of a trial to a node's agent, each over a new connection.
+//! Sends the orders of a trial to a node's agent.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use muster_stdx::Backoff;
 use muster_types::{Generation, NodeName};
 use tokio::time::Instant;
 
-use crate::agents::link::LinkError;
+use crate::agents::link::{AgentLink, LinkError};
 use crate::config::EngineConfig;
 
 /// A firewall that drops packets gives no answer at all.
-pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy)]
 pub(crate) struct TrialAgent<'a> {
@@ -24,8 +24,16 @@ pub(crate) struct TrialAgent<'a> {
 }
 
 impl TrialAgent<'_> {
+    /// Opens a new connection.
     pub(crate) async fn order(self, order: TrialOrder) -> Result<TrialStage, LinkError> {
-        let link = self.config.links.node(self.node, self.address);
+        self.order_over(&*self.config.links.node(self.node, self.address), order).await
+    }
+
+    pub(crate) async fn order_over(
+        self,
+        link: &(dyn AgentLink + 'static),
+        order: TrialOrder,
+    ) -> Result<TrialStage, LinkError> {
         let request = TrialRequest { generation: self.generation, order };
         let answer = tokio::time::timeout(ANSWER_LIMIT, link.ask(&TRIAL, &request)).await;
         answer.unwrap_or_else(|_| Err(LinkError::Unreachable { reason: "no answer".to_owned() }))

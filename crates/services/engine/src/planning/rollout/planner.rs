@@ -3,21 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::{StreamExt as _, stream};
 use muster_api::ConfigPhase;
 use muster_cloudinit::edit::NodeEdit;
 use muster_cloudinit::{Execution, Step, Withheld};
+use muster_plan::rollout::{GroupRules, Role};
 use muster_plan::{Action, GroupRollout, Verb, levels};
-use muster_spec::RolloutSpec;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
 
-use super::peers::recorded_members;
-use super::state::{Degraded, Former, GroupRules, GuardedChange, Revocation, Role, Rollout};
-use super::{notices, vpn};
-use crate::compile::{Compiled, DesiredNode, Members, NodeValues, Rendered};
-use crate::inspect::facts::{Reports, agents};
-use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose, should_pass};
+use super::{Former, GuardedChange, Revocation, RolloutPlan, harmless, notices, vpn};
+use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendered};
 use crate::inspect::held_data::resuming_groups;
 use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
@@ -36,27 +31,27 @@ pub struct RolloutFiles<'a> {
     pub restores_access: bool,
 }
 
-struct Planner<'a> {
-    engine: &'a Engine,
-    files: RolloutFiles<'a>,
-    prepared: &'a Prepared,
+pub(super) struct Planner<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) files: RolloutFiles<'a>,
+    pub(super) prepared: &'a Prepared,
     desired: BTreeMap<&'a NodeName, &'a DesiredNode>,
     /// The members as the last run has left them.
-    members: Members,
+    pub(super) members: Members,
 }
 
 impl Prepared {
     /// Whether the plan changes an existing node that could take part in a rollout.
     pub fn may_roll_out(&self, file: &Compiled) -> bool {
         let guarded =
-            self.desired.iter().filter(|node| settings(file, &node.group).is_on || !node.recipes.access.is_empty());
+            self.desired.iter().filter(|node| file.rollout(&node.group).is_on || !node.recipes.access.is_empty());
         let groups: BTreeSet<&GroupName> = guarded.map(|node| &node.group).collect();
         self.actions().iter().any(|action| changes_existing(action) && groups.contains(&action.group))
     }
 
     /// Whether a failure would stop a rollout.
     pub fn reverts_on_failure(&self) -> bool {
-        !self.rollout.groups.is_empty()
+        self.rollout.has_batches()
     }
 
     /// The nodes of the rollout that would keep the edit after a failure.
@@ -68,7 +63,7 @@ impl Prepared {
 impl Engine {
     /// Adds the rollouts to the plan for a file. Read-only.
     pub async fn plan_rollouts(&self, files: RolloutFiles<'_>, mut prepared: Prepared) -> Prepared {
-        let mut rollout = Rollout::default();
+        let mut rollout = RolloutPlan::default();
         if prepared.may_roll_out(files.new) {
             rollout = Planner::new(self, files, &prepared).plan().await;
         }
@@ -76,22 +71,33 @@ impl Engine {
         rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
         rollout.has_worked = files.new.has_worked;
         rollout.restores_access = files.restores_access;
-        if let Some(former) = files.former.filter(|_| !rollout.groups.is_empty()) {
+        if let Some(former) = files.former.filter(|_| rollout.has_batches()) {
             let lasting = edited_ways_in(former, files.new).into_iter();
             prepared.warnings.extend(lasting.map(|text| format!("after a revert, {text}")));
         }
 
         let prepared = super::excluded::with_questions(self, prepared);
-        let asking = prepared.desired.iter().filter(|node| settings(files.new, &node.group).is_on);
+        let asking = prepared.desired.iter().filter(|node| files.new.rollout(&node.group).is_on);
         let asking = asking.map(|node| node.name.clone()).collect();
-        Prepared { plan: prepared.plan.with_rollouts(rollout.groups.clone()), rollout: Box::new(rollout), ..prepared }
-            .with_safeguards(&self.config.policy)
+        let batched = rollout.groups.iter().filter(|rules| !rules.batches.is_empty());
+        let shown =
+            batched.map(|rules| GroupRollout { group: rules.group.clone(), batches: rules.batches.clone() }).collect();
+        Prepared { plan: prepared.plan.with_rollouts(shown), rollout: Box::new(rollout), ..prepared }
+            .with_other_nodes(&self.config.policy)
             .with_notices(&asking)
     }
 }
 
-pub(crate) fn settings(file: &Compiled, group: &GroupName) -> RolloutSpec {
-    file.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(true))
+/// The nodes that have joined, as they are recorded.
+pub(crate) fn recorded_members(records: &BTreeMap<NodeName, NodeRecord>) -> Members {
+    let member = |record: &NodeRecord| Member {
+        group: record.group.clone(),
+        addresses: record.addresses.clone(),
+        facts: record.facts.clone(),
+        values: NodeValues::of_record(record),
+    };
+    let joined = records.values().filter(|record| record.facts.is_some());
+    Members(joined.map(|record| (record.name.clone(), member(record))).collect())
 }
 
 fn changes_existing(action: &Action) -> bool {
@@ -120,8 +126,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    async fn plan(&self) -> Rollout {
-        let mut rollout = Rollout { former: self.former(), order: self.order(), ..Rollout::default() };
+    async fn plan(&self) -> RolloutPlan {
+        let mut rollout = RolloutPlan { former: self.former(), ..RolloutPlan::default() };
         let failing = self.failing_before(&rollout.former).await;
         let resuming = resuming_groups(&self.prepared.desired, &self.prepared.observation, &self.prepared.plan);
 
@@ -144,20 +150,18 @@ impl<'a> Planner<'a> {
                 Role::Batched if resuming.contains(&action.group) => Role::Together,
                 role => role,
             };
-            match self.guarded_change(node, record, role, &action.steps) {
-                Some(edit) => drop(rollout.edits.insert(name.clone(), edit)),
-                None => drop(rollout.unguarded.insert(name.clone())),
+            let Some(mut edit) = self.guarded_change(node, record, role, &action.steps) else {
+                rollout.unguarded.insert(name.clone());
+                continue;
+            };
+            if !has_new_place {
+                edit.harmless_files = self.harmless_files(action, record, &edit);
             }
+            rollout.edits.insert(name.clone(), edit);
         }
 
-        for (node, degraded) in Box::pin(self.degraded(&rollout, &failing)).await {
-            rollout.edits.entry(node).and_modify(|edit| edit.degraded = degraded);
-        }
-        self.batch_failing_groups(&mut rollout);
-        let is_proof = |action: &&Action| action.verb == Verb::Keep && self.engine.selects(&action.node);
-        rollout.proven = self.prepared.actions().iter().filter(is_proof).map(|action| action.group.clone()).collect();
-        rollout.groups = rollout.order.iter().map(|rules| self.batches(rules, &rollout.edits)).collect();
-        rollout.groups.retain(|planned| !planned.batches.is_empty());
+        Box::pin(self.add_repair_checks(&mut rollout, &failing)).await;
+        rollout.groups = self.groups(&rollout.edits);
         if let Some(file) = self.files.former {
             rollout.followers = self.followers(file, &rollout);
             rollout.edited_with_vpn = self.edited_with_vpn(file, &failing);
@@ -166,7 +170,7 @@ impl<'a> Planner<'a> {
         rollout
     }
 
-    fn followers(&self, former: &Compiled, rollout: &Rollout) -> BTreeSet<NodeName> {
+    fn followers(&self, former: &Compiled, rollout: &RolloutPlan) -> BTreeSet<NodeName> {
         if !self.prepared.actions().iter().any(|action| matches!(action.verb, Verb::Create | Verb::Replace)) {
             return BTreeSet::new();
         }
@@ -190,7 +194,7 @@ impl<'a> Planner<'a> {
 
         let observation = &self.prepared.observation;
         let mut nodes = Vec::new();
-        for action in self.prepared.actions().iter().filter(|it| !it.extra && settings(new, &it.group).is_on) {
+        for action in self.prepared.actions().iter().filter(|it| !it.extra && new.rollout(&it.group).is_on) {
             let name = &action.node;
             if changes_existing(action)
                 && self.prepared.vpn.moves(observation, name)
@@ -204,90 +208,58 @@ impl<'a> Planner<'a> {
         nodes
     }
 
-    fn batches(&self, rules: &GroupRules, edits: &BTreeMap<NodeName, GuardedChange>) -> GroupRollout {
+    /// Each group comes after those that it needs.
+    fn groups(&self, edits: &BTreeMap<NodeName, GuardedChange>) -> Vec<GroupRules> {
+        let nodes = &self.prepared.desired;
+        let needs = nodes.iter().map(|node| (&node.group, node.needs.iter().collect())).collect();
+        let kept = self.prepared.actions().iter().filter(|it| it.verb == Verb::Keep && self.engine.selects(&it.node));
+        let with_new_file: BTreeSet<&GroupName> = kept.map(|action| &action.group).collect();
+
+        let mut all = Vec::new();
+        for (level, groups) in levels(&needs).into_iter().enumerate() {
+            for group in groups {
+                let own: Vec<&DesiredNode> = nodes.iter().filter(|node| node.group == *group).collect();
+                let is_quorum = own.iter().any(|node| node.recipes.one_at_a_time);
+                let by_file = self.files.new.rollout(group).batch_max.unwrap_or(own.len() / 2);
+                let by_file = if is_quorum { 1 } else { by_file.max(1) };
+                let batch_max = self.engine.config.policy.batch.map_or(by_file, |it| by_file.min(it.of(nodes.len())));
+
+                let (first, others) = self.order(&own, is_quorum, edits);
+                all.push(GroupRules {
+                    group: group.clone(),
+                    batches: GroupRollout::new(group.clone(), first, &others, batch_max).batches,
+                    level,
+                    batch_max,
+                    is_quorum,
+                    has_new_file: with_new_file.contains(group),
+                });
+            }
+        }
+        all
+    }
+
+    /// The nodes of a group that go first and at once, and the others in their order.
+    fn order(
+        &self,
+        nodes: &[&DesiredNode],
+        is_quorum: bool,
+        edits: &BTreeMap<NodeName, GuardedChange>,
+    ) -> (Vec<NodeName>, Vec<NodeName>) {
         let mut first = Vec::new();
         let mut working = Vec::new();
-        let mut degraded = Vec::new();
-        for node in self.prepared.desired.iter().filter(|node| node.group == rules.group) {
-            let Some(edit) = edits.get(&node.name) else { continue };
+        let mut repairs = Vec::new();
+        for node in nodes {
+            let Some(edit) = edits.get(&node.name).filter(|edit| edit.has_batch()) else { continue };
             let list = match edit.role {
                 Role::Pending | Role::Together => &mut first,
                 Role::Batched => &mut working,
-                Role::Repair if edit.degraded.is_none() => continue,
                 // The members of a quorum may become healthy only together.
-                Role::Repair if rules.is_one_at_a_time || self.partners(&node.name).is_some() => &mut first,
-                Role::Repair => &mut degraded,
+                Role::Repair if is_quorum || self.partners(&node.name).is_some() => &mut first,
+                Role::Repair => &mut repairs,
             };
             list.push(node.name.clone());
         }
-        GroupRollout::new(rules.group.clone(), first, &[working, degraded].concat(), rules.batch_max)
-    }
-
-    /// If no working node of a group would get the edit first, the failing ones get it in batches.
-    fn batch_failing_groups(&self, rollout: &mut Rollout) {
-        let batched = rollout.edits.iter().filter(|(_, edit)| edit.role != Role::Repair || edit.degraded.is_some());
-        let guarded: BTreeSet<&GroupName> = batched.map(|(node, _)| &self.desired[node].group).collect();
-        for action in self.prepared.actions().iter().filter(|action| action.verb == Verb::Configure) {
-            if !guarded.contains(&action.group)
-                && settings(self.files.new, &action.group).is_on
-                && self.prepared.replies.get(&action.node).is_some_and(Result::is_ok)
-                && let Some(edit) = rollout.edits.get_mut(&action.node)
-            {
-                edit.degraded = Some(Degraded::default());
-            }
-        }
-    }
-
-    /// Asks the failing nodes which of their checks still pass.
-    async fn degraded(&self, rollout: &Rollout, failing: &BTreeSet<NodeName>) -> Vec<(NodeName, Option<Degraded>)> {
-        let Prepared { observation, replies, .. } = self.prepared;
-        let config = &self.engine.config;
-        let mut work = Vec::new();
-        for action in self.prepared.actions() {
-            let node = &action.node;
-            if action.verb == Verb::Configure
-                && rollout.role(node) == Some(Role::Repair)
-                && settings(self.files.new, &action.group).is_on
-                && should_pass(node, Reports { observation, replies })
-                && let Some(former) = rollout.former.get(node)
-                && let Some(planned) = self.prepared.edits.of(node)
-            {
-                let examined = Degraded::examine(
-                    config,
-                    &observation.records[node],
-                    failing.contains(node),
-                    &former.checks,
-                    planned.rendered.checks.clone(),
-                );
-                work.push(async move { (node.clone(), examined.await) });
-            }
-        }
-        stream::iter(work).buffer_unordered(config.limits.agents_max).collect().await
-    }
-
-    fn order(&self) -> Vec<GroupRules> {
-        let nodes = &self.prepared.desired;
-        let needs = nodes.iter().map(|node| (&node.group, node.needs.iter().collect())).collect();
-        let rules = |level: usize, group: &GroupName| {
-            let own: Vec<&DesiredNode> = nodes.iter().filter(|node| node.group == *group).collect();
-            let is_one_at_a_time = own.iter().any(|node| node.recipes.one_at_a_time);
-            let settings = settings(self.files.new, group);
-            let by_file = if is_one_at_a_time { 1 } else { settings.batch_max.unwrap_or(own.len() / 2).max(1) };
-            let batch_max = self.engine.config.policy.batch.map_or(by_file, |batch| by_file.min(batch.of(nodes.len())));
-            GroupRules {
-                group: group.clone(),
-                level,
-                batch_max,
-                is_one_at_a_time,
-                confirm_within: settings.confirm_within,
-            }
-        };
-
-        let mut order = Vec::new();
-        for (level, groups) in levels(&needs).into_iter().enumerate() {
-            order.extend(groups.into_iter().map(|group| rules(level, group)));
-        }
-        order
+        (first, [working, repairs].concat())
     }
 
     /// Where the former file cannot be read, or lacks a node, the new one stands in for it.
@@ -314,25 +286,6 @@ impl<'a> Planner<'a> {
             }
         }
         all
-    }
-
-    /// The plan has run the new checks, which may fail only because they ask for what the edit adds.
-    async fn failing_before(&self, former: &BTreeMap<NodeName, Former>) -> BTreeSet<NodeName> {
-        let Prepared { observation, replies, .. } = self.prepared;
-        let has_same_checks = |node: &&NodeName| {
-            let both = former.get(*node).zip(self.files.new.render(node, &self.members).ok());
-            both.is_some_and(|(former, new)| former.checks == new.checks && former.outside == new.outside)
-        };
-        let failing = self.prepared.facts.iter().filter(|(_, facts)| !facts.failing.is_empty()).map(|(node, _)| node);
-        let (certain, doubtful): (Vec<&NodeName>, Vec<&NodeName>) = failing.partition(has_same_checks);
-        let Some(file) = self.files.former else { return BTreeSet::new() };
-
-        let config = &self.engine.config;
-        let agents = agents(config, observation);
-        let reports = Reports { observation, replies };
-        let inputs = CheckInputs { desired_state: file.as_ref(), members: &self.members, reports, agents: &agents };
-        let found = diagnose(config, &inputs, &doubtful, FOR_DECISIONS).await;
-        found.into_keys().chain(certain.into_iter().cloned()).collect()
     }
 
     /// False for a repair of drift, and if only the node's peers have changed.
@@ -362,7 +315,7 @@ impl<'a> Planner<'a> {
             && config.is_some_and(|config| config.phase != ConfigPhase::Failed);
         // Stopped nodes start together, since their checks may need each other.
         let is_stopped = action.verb == Verb::Start && record.phase == Phase::Stopped;
-        if is_pending(record) || is_stopped && settings(self.files.new, &action.group).is_on {
+        if is_pending(record) || is_stopped && self.files.new.rollout(&action.group).is_on {
             Role::Pending
         } else if works {
             Role::Batched
@@ -383,7 +336,7 @@ impl<'a> Planner<'a> {
         let planned = self.prepared.edits.of(&node.name);
         let edit = planned.map(|planned| &*planned.from_record);
 
-        let settings = settings(self.files.new, &node.group);
+        let settings = self.files.new.rollout(&node.group);
         // Nodes enter and leave a VPN together, and their former documents have addresses that no longer exist.
         let moves = self.prepared.vpn.moves(&self.prepared.observation, &node.name);
         let may_lock_out = edit.map_or(!node.recipes.access.is_empty(), |edit| differs(&node.recipes.access, edit));
@@ -401,15 +354,31 @@ impl<'a> Planner<'a> {
         }
         let is_watched = settings.is_on && edit.is_none_or(|edit| runs_programs(edit, steps));
         Some(GuardedChange {
+            group: node.group.clone(),
             role,
-            confirm_within: settings.confirm_within,
             watch: is_watched.then(|| settings.watch.unwrap_or(self.engine.config.limits.watch)),
             obstacle: self.irreversible(&node.name).or_else(|| Self::obstacle(node, record)),
             check: planned.and_then(|planned| revert_script(record, planned)),
             revocation: edit.and_then(|edit| self.revocation(record, edit)),
-            degraded: None,
+            repair: None,
+            harmless_files: None,
             notices,
         })
+    }
+
+    /// `None` if the run may do anything else to the node, or if a revert may not take the files back.
+    fn harmless_files(&self, action: &Action, record: &NodeRecord, edit: &GuardedChange) -> Option<BTreeSet<String>> {
+        let node = self.desired[&action.node];
+        let planned = self.prepared.edits.of(&node.name).filter(|planned| planned.is_exact)?;
+        let is_plain = action.verb == Verb::Configure
+            && edit.role == Role::Batched
+            && action.failing.is_empty()
+            && record.trial.is_none()
+            && record.machine_hash == node.machine_hash
+            && self.prepared.changes().is_empty()
+            && !differs(&node.recipes.access, &planned.from_record);
+        let is_reversible = edit.obstacle.is_none() && edit.check.is_none() && edit.revocation.is_none();
+        harmless::files(&planned.from_record, &action.steps).filter(|_| is_plain && is_reversible)
     }
 
     /// `None` if the edit is known to end no access.

@@ -1,5 +1,7 @@
 //! Creates or starts the machine of a node.
 
+pub(crate) mod image;
+
 use std::time::Duration;
 
 use muster_api::{AGENT_PORT, BOOTSTRAP_VERSION, Bootstrap};

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use muster_api::{TrialOrder, TrialStage};
+use muster_api::{HAS_LOST_SUDO, TrialOrder, TrialStage};
+use muster_provider::Login;
 use muster_stdx::{Backoff, chain};
-use muster_types::MachineId;
-use muster_types::Phase;
+use muster_types::{MachineId, Phase};
 use tokio::time::{Instant, timeout};
 
-use super::agent::{ANSWER_LIMIT, TrialAgent};
-use crate::EngineConfig;
 use crate::agents::script::{NodeScript, Output, ScriptError};
+use crate::agents::trial::{ANSWER_LIMIT, TrialAgent};
 use crate::node::context::NodeRun;
+use crate::node::trial::{agent_of, confirm_within};
+use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
-use crate::run::retry::Tries;
 
 /// A node that refuses this often has refused for good; one that is silent gets the whole time.
 const REFUSALS_MAX: u32 = 5;
@@ -30,6 +30,19 @@ enum Miss {
     Silent(String),
     Refused(String),
     TooLate,
+}
+
+/// Ends the node's trial. After a failure, that is still open, or the node has reverted by itself.
+pub(crate) async fn confirm_trial(node: &mut NodeRun<'_>, needs_login: bool) -> Result<(), Stop> {
+    let config = node.run.config;
+    let reboots = node.action.steps.iter().any(|step| step == "power_state");
+    let machine = node.record.machine.as_ref().filter(|_| reboots);
+    let boot = machine.map_or(Duration::ZERO, |machine| config.providers.of(machine).properties().boot_timeout);
+
+    let limit = confirm_within(node) + config.limits.reach + boot;
+    confirm(node, Subject::Configuration { needs_login }, limit).await?;
+    node.trial.send_replace(None);
+    Ok(())
 }
 
 pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit: Duration) -> Result<(), Stop> {
@@ -57,30 +70,31 @@ pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit:
         }
     };
 
-    // Neither another try nor another machine would help.
-    node.tries = Tries::new(None);
     let reason = format!("no new connection could confirm {what}: {cause}");
-    let hint = "correct the settings of its firewall, its network or sshd in the file, then run `muster up` again";
+    let hint =
+        "correct the settings of its firewall, its network, sshd or sudo in the file, then run `muster up` again";
     Err(Fault { step: Some(step.to_owned()), ..Fault::new(reason, hint) }.into())
 }
 
-pub(super) fn agent_of<'a>(node: &NodeRun<'a>) -> Result<TrialAgent<'a>, Stop> {
-    Ok(TrialAgent {
-        config: node.run.config,
-        generation: node.run.hold.check()?,
-        node: node.name(),
-        address: node.address()?,
-    })
+/// Logs in anew, and becomes root. Succeeds at once if the provider needs no log-in.
+pub(crate) async fn log_in(node: &NodeRun<'_>) -> Result<(), String> {
+    let login = log_in_to(node.run, node.record.machine.as_ref()).await?;
+    if login == Login::Complete || !node.is_on_trial() {
+        return Ok(());
+    }
+
+    let link = node.link().map_err(|_| "it has no address")?;
+    let answer = timeout(ANSWER_LIMIT, link.ask(&HAS_LOST_SUDO, &())).await.map_err(|_| "no answer")?;
+    if answer.map_err(|error| error.to_string())? {
+        return Err("the account may no longer use `sudo`".to_owned());
+    }
+    Ok(())
 }
 
-/// Succeeds at once if the provider needs no log-in.
-pub(super) async fn log_in(node: &NodeRun<'_>) -> Result<(), String> {
-    log_in_to(node.run.config, node.record.machine.as_ref()).await
-}
-
-pub(super) async fn log_in_to(config: &EngineConfig, machine: Option<&MachineId>) -> Result<(), String> {
-    let Some(machine) = machine else { return Ok(()) };
-    let dialer = config.providers.of(machine).own_dialer();
+pub(crate) async fn log_in_to(run: &Run<'_>, machine: Option<&MachineId>) -> Result<Login, String> {
+    let Some(machine) = machine else { return Ok(Login::Complete) };
+    let _slot = run.login_slots.acquire().await;
+    let dialer = run.config.providers.of(machine).own_dialer();
     let result = timeout(ANSWER_LIMIT, dialer.log_in_anew(machine)).await.map_err(|_| "no answer")?;
     result.map_err(|error| chain(&error))
 }

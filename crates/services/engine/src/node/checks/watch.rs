@@ -3,22 +3,20 @@
 use std::time::Duration;
 
 use muster_api::{Check, TOUCHED_UNITS, TouchedUnits};
-use muster_plan::Verb;
 use muster_store::NodeRecord;
 use muster_types::Phase;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::agent::ANSWER_LIMIT;
-use super::state::Role;
 use crate::AgentLink;
 use crate::EngineConfig;
+use crate::agents::trial::ANSWER_LIMIT;
 use crate::compile::ExternalChecks;
 use crate::inspect::health_checks::failing_for;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 
 /// The step of its faults.
-pub(super) const STEP: &str = "watch";
+pub(crate) const STEP: &str = "watch";
 /// A check may fail for a moment, as during a reload.
 const FAILURE_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(500);
@@ -27,17 +25,11 @@ const RESTARTS_MAX: u32 = 1;
 /// How long a unit may wait for its restart.
 const RESTART_LIMIT: Duration = Duration::from_mins(1);
 
-/// Runs after the health checks. Once a node of the group has passed, the others are asked only once.
-pub(crate) async fn watch(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+/// Returns the units that the edit has touched, if the node stays healthy for this time. Without any time, it is asked once.
+pub(crate) async fn watch(node: &mut NodeRun<'_>, time: Duration, has_checks: bool) -> Result<TouchedUnits, Stop> {
     let run = node.run;
-    let Some(mut time) = run.rollout.due(node.name()).and_then(|edit| edit.watch) else { return Ok(()) };
-    if run.rollout.progress.lock().watched.contains(&node.action.group) {
-        time = Duration::ZERO;
-    }
     let rendered = || run.state.with_members(|members| run.desired_state.render(node.name(), members)).ok();
-    // The checks of nodes that change together may fail until the last of them has changed.
-    let is_alone = run.rollout.role(node.name()) != Some(Role::Together);
-    let rendered = (is_alone && !time.is_zero()).then(rendered).flatten();
+    let rendered = (has_checks && !time.is_zero()).then(rendered).flatten();
     if !time.is_zero() {
         node.enter(
             Phase::Checking,
@@ -46,23 +38,14 @@ pub(crate) async fn watch(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         .await;
     }
     let checks = rendered.as_ref().map_or((&[][..], None), |it| (&it.checks[..], it.outside.as_ref()));
-    let units = stays_healthy(run.config, &node.record, checks, time).await.map_err(|reason| {
+    stays_healthy(run.config, &node.record, checks, time).await.map_err(|reason| {
         let hint = format!("see `muster logs {} --journal`", node.name());
-        Fault { step: Some(STEP.to_owned()), ..Fault::new(format!("after the edit, {reason}"), hint) }
-    })?;
-    let mut progress = run.rollout.progress.lock();
-    // A unit that was broken before says nothing about the edit.
-    if !units.values().any(|unit| unit.was_broken) {
-        progress.watched.insert(node.action.group.clone());
-    }
-    if node.action.verb == Verb::Configure && node.record.machine == node.action.machine {
-        progress.units.insert(node.name().clone(), units);
-    }
-    Ok(())
+        Fault { step: Some(STEP.to_owned()), ..Fault::new(format!("after the edit, {reason}"), hint) }.into()
+    })
 }
 
 /// Returns the last sample of the units, once for this time no check has failed and no unit has restarted.
-pub(super) async fn stays_healthy(
+pub(crate) async fn stays_healthy(
     config: &EngineConfig,
     record: &NodeRecord,
     checks: (&[Check], Option<&ExternalChecks>),
@@ -96,11 +79,11 @@ pub(super) async fn stays_healthy(
 }
 
 /// `None` if the node does not answer, which the checks and the confirmation report.
-pub(super) async fn sample(link: &(dyn AgentLink + 'static)) -> Option<TouchedUnits> {
+pub(crate) async fn sample(link: &(dyn AgentLink + 'static)) -> Option<TouchedUnits> {
     timeout(ANSWER_LIMIT, link.ask(&TOUCHED_UNITS, &())).await.ok()?.ok()
 }
 
-pub(super) fn failure(before: &TouchedUnits, now: &TouchedUnits) -> Option<String> {
+pub(crate) fn failure(before: &TouchedUnits, now: &TouchedUnits) -> Option<String> {
     now.iter().find_map(|(name, unit)| {
         if unit.has_failed {
             return Some(format!("{name} has failed"));

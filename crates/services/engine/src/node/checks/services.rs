@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use muster_api::AgentRoute;
 use muster_failover::{NodeStatus, Query, STATUS_PATH, State};
-use muster_plan::Verb;
 use muster_types::Phase;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::agent::ANSWER_LIMIT;
-use super::safeguards::WatchedService;
+use crate::agents::trial::ANSWER_LIMIT;
 use crate::node::context::NodeRun;
+use crate::planning::rollout::WatchedService;
 use crate::run::fault::Fault;
 
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
@@ -36,16 +35,14 @@ enum Health {
 
 impl ServiceWatch {
     /// A node that does not answer may have any of the services.
-    pub(crate) async fn begin(node: &NodeRun<'_>) -> Self {
-        let rollout = node.run.rollout;
-        let is_edited = rollout.due(node.name()).is_some() && rollout.is_decisive(node.name());
-        if !is_edited || node.action.verb != Verb::Configure || rollout.safeguards.services.is_empty() {
+    pub(crate) async fn begin(node: &NodeRun<'_>, services: &BTreeMap<String, WatchedService>) -> Self {
+        if services.is_empty() {
             return Self::default();
         }
 
         let status = status_of(node).await;
         let mut watch = Self::default();
-        for (name, &times) in &rollout.safeguards.services {
+        for (name, &times) in services {
             let found = status.as_ref().and_then(|status| status.instances.get(name));
             if status.is_none() || found.is_some_and(|found| matches!(found.state, State::Starting | State::Running)) {
                 let failures_before = found.map_or(0, |found| found.failures);

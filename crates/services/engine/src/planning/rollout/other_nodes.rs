@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_plan::rollout::Role;
 use muster_plan::{Action, Policy, Verb};
 use muster_spec::OnFailure;
 use muster_types::{GroupName, NodeName, fold};
 
-use super::safeguards::WatchedService;
-use super::state::Role;
+use super::WatchedService;
 use crate::Prepared;
 use crate::inspect::facts::Reports;
 use crate::inspect::health_checks::should_pass;
@@ -15,25 +15,25 @@ use crate::inspect::health_checks::should_pass;
 impl Prepared {
     /// Makes the failure of one of these services on a changed node stop the rollout.
     pub fn watch_services(&mut self, services: BTreeMap<String, WatchedService>) {
-        self.rollout.safeguards.services = services;
+        self.rollout.services = services;
     }
 
     /// For a plan that updates services only after the rollout: until then, the nodes that use them may fail.
     pub fn ignore_dependents(&mut self) {
-        self.rollout.safeguards.dependents.clear();
+        self.rollout.dependents.clear();
     }
 
     /// Whether nodes refuse the plan, so that it runs only to end access.
     pub fn is_refused(&self) -> bool {
-        !self.rollout.safeguards.refusals.is_empty()
+        !self.rollout.refusals.is_empty()
     }
 
     /// Completes a plan that has its batches.
-    pub(super) fn with_safeguards(mut self, policy: &Policy) -> Self {
+    pub(super) fn with_other_nodes(mut self, policy: &Policy) -> Self {
         if self.reverts_on_failure() {
-            self.rollout.safeguards.dependents = self.dependents(policy);
-            self.rollout.safeguards.removals = self.removed_machines();
-            self.rollout.safeguards.checked_sets = self.checked_sets();
+            self.rollout.dependents = self.dependents(policy);
+            self.rollout.removals = self.removed_machines();
+            self.rollout.checked_sets = self.checked_sets();
             self.warnings.extend(self.warning_of_replacements());
         }
         self
@@ -41,14 +41,14 @@ impl Prepared {
 
     /// Nodes outside a rollout end all removed access only with their whole document.
     pub(crate) fn hold_for_refusals(&mut self, refusals: BTreeMap<NodeName, String>) {
-        self.rollout.safeguards.removals = self.removed_machines();
-        self.rollout.safeguards.held = self.nodes_with(|action| match action.verb {
+        self.rollout.removals = self.removed_machines();
+        self.rollout.held = self.nodes_with(|action| match action.verb {
             Verb::Replace => true,
             Verb::Create => self.reverts_on_failure(),
             Verb::Configure => self.rollout.is_decisive(&action.node),
             Verb::Start | Verb::Keep | Verb::Remove => false,
         });
-        self.rollout.safeguards.refusals = refusals;
+        self.rollout.refusals = refusals;
     }
 
     fn nodes_with(&self, is_wanted: impl Fn(&Action) -> bool) -> BTreeSet<NodeName> {
@@ -62,7 +62,7 @@ impl Prepared {
 
     fn dependents(&self, policy: &Policy) -> BTreeSet<NodeName> {
         let mut groups = BTreeSet::new();
-        let mut needed: Vec<&GroupName> = self.rollout.groups.iter().map(|planned| &planned.group).collect();
+        let mut needed: Vec<&GroupName> = self.plan.rollouts().iter().map(|planned| &planned.group).collect();
         while let Some(group) = needed.pop() {
             let needing = self.desired.iter().filter(|node| node.needs.contains(group)).map(|node| &node.group);
             needed.extend(needing.filter(|group| groups.insert(*group)));

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::Origins;
 use muster_cloudinit::edit::NodeEdit;
 use muster_cloudinit::{Effect, Item, Step, items};
+use muster_plan::rollout::Role;
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
-use super::state::{GuardedChange, Notice, Role, Rollout};
+use super::{GuardedChange, Notice, RolloutPlan};
 use crate::Prepared;
-use crate::report::returning_access::files_with_removed_rights;
-use crate::run::RunContext;
+use crate::planning::removed_rights::files_with_removed_rights;
 
 /// The group's own commands whose `undo` a revert would need. Recipes guard the way in with their `access`.
 pub(super) fn of_commands(edit: &NodeEdit, origins: &Origins) -> Vec<Notice> {
@@ -61,16 +61,16 @@ impl Prepared {
         let edits = || self.rollout.edits.iter().filter(|(node, _)| asking.contains(*node));
         let mut by_cause: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
         for (node, edit) in edits() {
-            let cause = if edit.degraded.as_ref().is_some_and(|degraded| degraded.is_healthy) {
-                continue;
-            } else if edit.degraded.as_ref().is_some_and(|degraded| degraded.passing.is_empty()) {
-                "failing already, so only a failed step or unit can stop the rollout"
-            } else if edit.degraded.is_some() {
-                "some health checks fail already, so only the others can stop the rollout"
-            } else if edit.role == Role::Repair {
-                "failing or unreachable already, so the edit is applied at once, and stays if it fails"
-            } else {
-                continue;
+            let cause = match &edit.repair {
+                Some(checks) if checks.is_healthy => continue,
+                Some(checks) if checks.passing.is_empty() => {
+                    "failing already, so only a failed step or unit can stop the rollout"
+                }
+                Some(_) => "some health checks fail already, so only the others can stop the rollout",
+                None if edit.role == Role::Repair => {
+                    "failing or unreachable already, so the edit is applied at once, and stays if it fails"
+                }
+                None => continue,
             };
             by_cause.entry(cause).or_default().push(node.clone());
         }
@@ -87,14 +87,8 @@ impl Prepared {
     }
 }
 
-/// Runs after a rollout has stopped.
-pub(super) async fn warn_of_access(context: RunContext<'_>) {
-    for warning in access_warnings(context.rollout) {
-        context.emitter.warn(None, warning).await;
-    }
-}
-
-fn access_warnings(rollout: &Rollout) -> Vec<String> {
+/// The warnings after a rollout has stopped.
+pub(crate) fn access_warnings(rollout: &RolloutPlan) -> Vec<String> {
     let mut warnings = Vec::new();
     for (notice, nodes) in grouped(rollout.edits.iter()) {
         let nodes = fold(&nodes);
