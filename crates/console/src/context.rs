@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::registry::Registry;
+use muster_cluster::context::registry::Registry;
 
 use crate::output::Printer;
 

@@ -6,7 +6,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 
 use crate::context::CommandContext;
-use muster_cluster::registry::Registry;
+use muster_cluster::context::registry::Registry;
 
 /// Runs a command with a new context.
 pub fn with_runtime(
@@ -23,7 +23,7 @@ pub fn with_runtime(
     // A thread that waits for a key on the terminal cannot be stopped in any other way.
     muster_stdx::shut_down_before_exit(runtime);
     muster_cluster::state::rollback::note_writes(&context);
-    muster_cluster::state::backend::release_leases(&context.paths);
+    muster_cluster::store::backend::release_leases(&context.paths);
     result
 }
 

@@ -2,8 +2,8 @@
 
 use muster_app::error::Failure;
 use muster_app::exit::HasStatus;
-use muster_cluster::audit::{AuditedCommand, record};
 use muster_cluster::context::Context;
+use muster_cluster::state::audit::{AuditedCommand, record};
 use muster_types::{ClusterName, split_cluster};
 
 /// Runs a command, and logs who ordered it and how it ended.

@@ -19,11 +19,10 @@ use std::sync::{Arc, Once};
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::context::Context;
-use muster_cluster::controller_dir::logins;
-use muster_cluster::file::choice::Choosing;
-use muster_cluster::migrations;
-use muster_cluster::state::lock_wait::LockWait;
+use muster_cluster::context::lock_wait::LockWait;
+use muster_cluster::context::{Choosing, Context};
+use muster_cluster::controller::logins;
+use muster_cluster::store::migrations::tables;
 use muster_console::context::CommandContext;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::{Log, start_log, with_runtime};
@@ -105,7 +104,7 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         let work = async || run_when_unlocked(command, context).await;
         let result = Box::pin(audit::recorded(execution.order, context, work)).await;
         // A command that uses only documents has not told the user yet.
-        migrations::announce(&*context.reporter);
+        tables::announce(&*context.reporter);
         if matches!(execution.route, Route::Change(_) | Route::Look(Permission::Admin))
             && let Err(failure) = Box::pin(logins::withdraw_unused(context)).await
         {

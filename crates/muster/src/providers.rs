@@ -8,8 +8,8 @@ use muster_app::env::SSH_CONFIG;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
-use muster_cluster::controller_dir::own_key;
-use muster_cluster::registry::Registry;
+use muster_cluster::context::registry::Registry;
+use muster_cluster::controller::own_key;
 use muster_compat_occopus::OccopusFormat;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::with_runtime;
@@ -60,7 +60,7 @@ fn built_in(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
             environment: muster_aws::Environment::of_process(),
         }),
         Arc::new(muster_provider_openstack::OpenStackFactory { program, ssh_config }),
-        Arc::new(muster_cluster::hosts::invited::InvitedFactory),
+        Arc::new(muster_cluster::open::invited::InvitedFactory),
     ])
 }
 

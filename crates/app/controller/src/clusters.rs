@@ -7,8 +7,7 @@ use axum::{Json, Router};
 use muster_api::{Event, Permission, StatusDocument};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::documents::list;
-use muster_cluster::health::{self, Checks};
+use muster_cluster::health::{self, Checks, list};
 use muster_server::{Controller, Description, Problem};
 use muster_types::ClusterName;
 

@@ -24,7 +24,7 @@ use muster_app::env::{DIRECT, ERROR_DOCUMENT, FORWARDED_VARIABLES, SSH_CONFIG};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_server::{Caller, ConnectionLimits, Controller, Description, Duplex, LimitReached, Problem, Session};
 use muster_stdx::{OnError, Supervisor, chain};
 use nix::sys::termios::{LocalFlags, OutputFlags, SetArg, tcgetattr, tcsetattr};
@@ -277,7 +277,7 @@ pub(crate) fn environment(
         env.remove(name);
         env.extend(std::env::var(name).ok().map(|value| (name.to_owned(), value)));
     }
-    muster_cluster::state::backend::pass_on(&mut env);
+    muster_cluster::store::backend::pass_on(&mut env);
     env.insert(DIRECT.to_owned(), "true".to_owned());
     env
 }

@@ -11,7 +11,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cloudinit::content::{Content, FILE_BYTES_MAX};
 use muster_cluster::context::Context;
-use muster_cluster::file::copy_list::{CopyList, ROUNDS, Round, SENT_CONTENT};
+use muster_cluster::versions::copy_list::{CopyList, ROUNDS, Round, SENT_CONTENT};
 use muster_server::Caller;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 

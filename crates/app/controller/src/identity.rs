@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use muster_app::error::Failure;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_pki::Authority;
 use muster_server::{Controller, Description};
 use muster_transport::{ServerCertificate, ServerTls, fingerprint};

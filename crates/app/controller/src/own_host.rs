@@ -13,10 +13,10 @@ use muster_app::env::{CALLER, DIRECT};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::installation::ACCOUNTS_SOCKET;
-use muster_cluster::controller_dir::logins::{self, Checked, HostView, Introduction};
-use muster_cluster::controller_dir::own_key;
-use muster_cluster::controller_dir::restart::{HostRestart, RestartResult};
+use muster_cluster::controller::installation::ACCOUNTS_SOCKET;
+use muster_cluster::controller::logins::{self, Checked, HostView, Introduction};
+use muster_cluster::controller::own_key;
+use muster_cluster::controller::restart::{HostRestart, RestartResult};
 use muster_server::{Caller, Controller, Description, Listening, Problem};
 
 use crate::clusters::problem;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::audit;
 use muster_cluster::context::Context;
-use muster_cluster::state::relocation;
+use muster_cluster::state::{audit, relocation};
 use muster_queue_sql::{Settings, TaskQueue};
 use muster_server::Controller;
 

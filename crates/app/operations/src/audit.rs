@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
-use muster_cluster::audit::{self, Action};
 use muster_cluster::context::Context;
 use muster_cluster::hosts::names::HostNames;
+use muster_cluster::state::audit::{self, Action};
 use muster_types::{ClusterName, NodeName, RunId, SignedDuration, Timestamp};
 
 /// Maximum number of events to search; the store keeps as many for each cluster.

@@ -26,7 +26,7 @@ const GPUS_MAX: u32 = 1024;
 
 /// Variables of the worker's environment that tasks must not see.
 pub fn secret_variables() -> Vec<&'static str> {
-    [vec!["BROKER", "RESULT_BACKEND", "MUSTER_TOKEN"], muster_cluster::state::backend::credential_variables()].concat()
+    [vec!["BROKER", "RESULT_BACKEND", "MUSTER_TOKEN"], muster_cluster::store::backend::credential_variables()].concat()
 }
 
 /// What is not given is taken from this machine.

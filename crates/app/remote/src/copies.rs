@@ -16,7 +16,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cloudinit::content::Content;
 use muster_cluster::context::Context;
-use muster_cluster::file::copy_list::{CopyList, ROUNDS, SENT_CONTENT};
+use muster_cluster::versions::copy_list::{CopyList, ROUNDS, SENT_CONTENT};
 use muster_engine::compile::files::Files;
 use muster_transport::ExecStream;
 

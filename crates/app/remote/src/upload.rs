@@ -9,11 +9,11 @@ use muster_api::SentFile;
 use muster_app::error::Failure;
 use muster_app::paths::{self, plain};
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::own_key::SENT_WITNESS;
-use muster_cluster::file::copy_list::{self, CopyList};
+use muster_cluster::controller::own_key::SENT_WITNESS;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{origin, secrets};
 use muster_cluster::run::plan_file::PlanFile;
+use muster_cluster::versions::copy_list::{self, CopyList};
 use muster_provider::HostLogin;
 
 use crate::copies::Copies;

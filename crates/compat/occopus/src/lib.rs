@@ -26,7 +26,7 @@ use std::ffi::OsString;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::registry::Registry;
+use muster_cluster::context::registry::Registry;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::{Log, start_log, with_runtime};
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::file::ClusterFile;
-use muster_cluster::open::{EngineOptions, Opened, Ready};
+use muster_cluster::open::{ClusterFile, EngineOptions, Opened, Ready};
 use muster_cluster::run::{self, Approved, Consent, Goal, Progress, Refusal, RemovalGoal, RepairGoal};
 use muster_cluster::state::rollback;
 use muster_doc::codes;
@@ -225,7 +224,7 @@ impl Session {
             // The removal has deleted the record, through `OccopusFormat`.
             return left_over(id, &release(&ready.engine, result).await?);
         }
-        muster_cluster::remove::finish(&self.context, &record.cluster)?;
+        muster_cluster::run::remove::finish(&self.context, &record.cluster)?;
         self.records.remove(id)
     }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
-use muster_cluster::migrations;
+use muster_cluster::store::migrations::tables;
 use muster_stdx::{FileLock, LockMode};
 use muster_store::Documents;
 
@@ -17,7 +17,7 @@ pub(crate) struct OccopusDir {
 
 impl OccopusDir {
     pub(crate) fn at(paths: &Paths) -> Self {
-        Self { folder: paths.state.join("occopus"), documents: migrations::documents(paths).at("occopus") }
+        Self { folder: paths.state.join("occopus"), documents: tables::documents(paths).at("occopus") }
     }
 
     #[cfg(test)]

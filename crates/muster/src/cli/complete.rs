@@ -182,7 +182,9 @@ where
 {
     let cluster = std::env::var("MUSTER_CLUSTER").ok();
     let Ok(context) = CommandContext::new(REGISTRY, Printer::new(Format::Text), cluster) else { return Vec::new() };
-    if !context.has_state() || !matches!(muster_cluster::migrations::pending_backup(&context.paths), Ok(None)) {
+    if !context.has_state()
+        || !matches!(muster_cluster::store::migrations::tables::pending_backup(&context.paths), Ok(None))
+    {
         return Vec::new();
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

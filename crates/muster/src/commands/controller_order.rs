@@ -2,7 +2,7 @@
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::controller_dir::orders::{Order, Refusal};
+use muster_cluster::handover::orders::{Order, Refusal};
 use muster_console::context::CommandContext;
 
 use crate::declaration::{Declaration, Execution, Route, Run};

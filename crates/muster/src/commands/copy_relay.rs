@@ -6,7 +6,7 @@ use std::sync::Arc;
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::audit::AuditedCommand;
+use muster_cluster::state::audit::AuditedCommand;
 use muster_console::context::CommandContext;
 use muster_copy::relay_server;
 

@@ -7,7 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::audit::AuditedCommand;
+use muster_cluster::state::audit::AuditedCommand;
 use muster_console::context::CommandContext;
 use muster_operations::forward::desktop::{DesktopRequest, run_viewer};
 use schemars::JsonSchema;

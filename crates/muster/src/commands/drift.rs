@@ -7,8 +7,8 @@ use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::file;
-use muster_cluster::health::drift::drift;
+use muster_cluster::open::cluster_file;
+use muster_cluster::run::drift::drift;
 use muster_console::context::CommandContext;
 use muster_console::output::conditions;
 use muster_console::output::printer::Tone;
@@ -46,7 +46,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let cluster = file::open_to_compare(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = cluster_file::open_to_compare(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let report = Box::pin(drift(&cluster, context)).await?;
     show(&report, context)?;
     let pending = args.detailed_exitcode && report.has_drift();

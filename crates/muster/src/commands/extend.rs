@@ -8,7 +8,7 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::expiry::{check, text};
+use muster_cluster::resources::expiry::{check, text};
 use muster_console::context::CommandContext;
 use muster_console::values::parse_duration;
 use muster_engine::ExpiryChange;

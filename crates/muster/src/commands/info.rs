@@ -4,7 +4,7 @@ use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::gossip::GossipClient;
+use muster_cluster::agents::gossip::GossipClient;
 use muster_console::context::CommandContext;
 use muster_types::NodeName;
 

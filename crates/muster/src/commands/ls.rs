@@ -4,8 +4,8 @@ use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
-use muster_cluster::documents::list::{ListedCluster, list};
-use muster_cluster::expiry::text;
+use muster_cluster::health::list::{ListedCluster, list};
+use muster_cluster::resources::expiry::text;
 use muster_console::context::CommandContext;
 use muster_console::output::conditions;
 use muster_console::output::printer::one_line;
@@ -24,7 +24,7 @@ pub(crate) struct Args {}
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(3)),
-    documents: &[muster_cluster::documents::DOCUMENTS],
+    documents: &[muster_cluster::health::list::DOCUMENTS],
     execution: |_| Execution::new(Route::Look(Permission::Read)),
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };

@@ -7,7 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_console::context::CommandContext;
 use muster_controller::viewer::Viewer;
 use muster_remote::contexts::Contexts;

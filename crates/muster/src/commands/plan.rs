@@ -6,7 +6,7 @@ use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::expiry::text;
+use muster_cluster::resources::expiry::text;
 use muster_cluster::run::apply::usual_duration;
 use muster_cluster::run::plan_file::PlanFile;
 use muster_console::context::CommandContext;

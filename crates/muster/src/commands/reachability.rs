@@ -8,7 +8,7 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
-use muster_cluster::gossip::GossipClient;
+use muster_cluster::agents::gossip::GossipClient;
 use muster_console::context::CommandContext;
 use muster_operations::gossip::queries::{Reachability, reachability};
 use muster_types::{NodeName, fold_names};

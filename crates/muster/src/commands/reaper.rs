@@ -21,7 +21,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     documents: &[],
     execution: |_| Execution { log: Log::Background, ..Execution::new(Route::Here) },
     run: Run::Command(|_, context| {
-        muster_cluster::state::backend::require_primary();
+        muster_cluster::store::backend::require_primary();
         Box::pin(remove_expired::run(context))
     }),
 };

@@ -5,7 +5,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::gossip::GossipClient;
+use muster_cluster::agents::gossip::GossipClient;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_operations::gossip::round_trips;

@@ -4,7 +4,7 @@ use muster_app::error::Failure;
 use muster_app::exit::{ExitStatus, HasStatus as _};
 use muster_client::request::{AnyRequest, Confirm};
 use muster_cluster::context::Context;
-use muster_cluster::state::orphans;
+use muster_cluster::open::orphans;
 use muster_console::context::CommandContext;
 use muster_controller::operations::{Ended, Job, Runner};
 

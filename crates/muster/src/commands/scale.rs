@@ -7,7 +7,7 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
-use muster_cluster::file;
+use muster_cluster::open::cluster_file;
 use muster_cluster::run::apply::{ApplyRequest, apply};
 use muster_cluster::run::scale::{RemovalOrder, Wanted};
 use muster_engine::Extent;
@@ -53,7 +53,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let (cluster, scale) = read(&args.words)?;
-    let cluster = file::open(context, cluster, args.file.as_deref()).await?;
+    let cluster = cluster_file::open(context, cluster, args.file.as_deref()).await?;
     let again = format!("muster scale {}", args.words.join(" "));
     let victims = match (args.oldest, args.newest) {
         (true, _) => RemovalOrder::Oldest,

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::audit::AuditedCommand;
+use muster_cluster::state::audit::AuditedCommand;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::window;
 use muster_operations::exec::shell::{Shell, ShellInput, ShellRequest, TerminalEvent};

@@ -7,7 +7,7 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
-use muster_cluster::file;
+use muster_cluster::open::cluster_file;
 use muster_engine::Extent;
 use muster_operations::nodes;
 use muster_remote::upload::SentSecrets;
@@ -39,7 +39,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
-    let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = cluster_file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let extent = if args.file.is_some() { Extent::Edits } else { Extent::Nodes };
     nodes::start_all(&cluster, extent, args.apply.options(), context).await
 }

@@ -6,7 +6,7 @@ use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::file;
+use muster_cluster::open::cluster_file;
 use muster_console::context::CommandContext;
 use muster_operations::upgrade::preview::{UpgradePreview, preview};
 use muster_operations::upgrade::upgrade;
@@ -68,6 +68,6 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         return Ok(ExitStatus::DONE);
     }
 
-    let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = cluster_file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     upgrade(&cluster, args.batch, args.draining.drain(), context).await
 }

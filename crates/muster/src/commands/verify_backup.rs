@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::state::restore::contents::BackupContents;
+use muster_cluster::restore::contents::BackupContents;
 use muster_console::context::CommandContext;
 use muster_operations::backup::{read_key, stored};
 

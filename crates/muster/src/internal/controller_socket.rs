@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
-use muster_cluster::controller_dir::installation::ACCOUNTS_SOCKET;
+use muster_cluster::controller::installation::ACCOUNTS_SOCKET;
 use muster_ssh::TUNNEL_READY;
 
 /// Returns when the controller has closed the connection.

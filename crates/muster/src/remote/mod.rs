@@ -15,7 +15,7 @@ use muster_app::env::FORWARDED_VARIABLES;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::terminal_size;
 use muster_remote::contexts::{Contexts, RemoteAccess};

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use muster_api::KeysRequest;
 use muster_app::error::Failure;
 use muster_cloudinit::Document;
 use muster_engine::compile::{Compiled, kept_in_document};
@@ -22,17 +21,18 @@ use muster_store::{Drained, NodeRecord};
 use muster_types::NodeName;
 use tokio_util::sync::CancellationToken;
 
+use crate::agents::gossip::recover_gossip_keys;
 use crate::context::Context;
 use crate::file::{saved_files, secrets};
-use crate::gossip::GossipClient;
-use crate::lease;
-use crate::open::{EngineOptions, Opened, number_as_recorded, number_booted};
-use crate::run::services::STORED;
-use crate::run::{DirectGoal, Permit};
+use crate::guards::{DirectGoal, Permit};
+use crate::hosts::unrecorded_hosts;
+use crate::open::numbering::{number_as_recorded, number_booted};
+use crate::open::{EngineOptions, Opened, lost_keys};
+use crate::run::recording::{self, copied_content};
+use crate::services::STORED;
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
-use crate::state::versions;
-use crate::state::{backlog, copied_content, lost_keys, rollback};
+use crate::state::{backlog, lease, rollback};
 use hosts::AllHosts;
 use survey::Survey;
 use takeover::Takeover;
@@ -140,7 +140,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
         Box::pin(copied_content::store(compiled, &engine, &CancellationToken::new(), context)).await?;
-        versions::record_adopted(compiled, &opened, context)?;
+        recording::record_adopted(compiled, &opened, context)?;
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;
@@ -188,46 +188,10 @@ pub async fn forgotten_hosts(compiled: &mut Compiled, opened: &Opened, context: 
     result.and_then(|()| number_as_recorded(compiled, &opened.providers))
 }
 
-/// Nodes on existing hosts that the provider has no record of, as after restoring a backup that lacks those records.
-pub async fn unrecorded_hosts(opened: &Opened) -> Result<Vec<NodeName>, Failure> {
-    let Some(hosts) = opened.providers.existing_hosts() else { return Ok(Vec::new()) };
-    let mut known: BTreeSet<NodeName> = hosts.recorded()?.into_iter().filter_map(|(_, node)| node).collect();
-    // An interrupted removal may have deleted the record.
-    known.extend(opened.store.open_intents(&opened.name).await?.into_iter().map(|intent| intent.node));
-    let is_on_host = |node: &NodeRecord| {
-        node.machine.as_ref().is_some_and(|id| opened.providers.of(id).capabilities().existing_hosts.is_some())
-    };
-    Ok(opened
-        .nodes()
-        .await?
-        .into_iter()
-        .filter(is_on_host)
-        .map(|node| node.name)
-        .filter(|node| !known.contains(node))
-        .collect())
-}
-
 async fn with_unrecorded(mut adopted: Adopted, opened: &Opened) -> Result<Adopted, Failure> {
     let why = "its host was not reached, or no longer belongs to this state";
     adopted.silent.extend(unrecorded_hosts(opened).await?.into_iter().map(|node| (node, why.to_owned())));
     Ok(adopted)
-}
-
-/// The keys may have been rotated after the backup, and new nodes could not join with the old ones.
-pub(crate) async fn recover_gossip_keys(opened: &Opened, context: &Context) -> Result<(), Failure> {
-    let context = Context { cluster: Some(opened.name.to_string()), ..context.quiet() };
-    let asking = async {
-        let peers = GossipClient::open(None, &context).await?;
-        peers.ask(|agent| async move { agent.keys(&KeysRequest::List).await }).await
-    };
-    // Nodes that do not answer are reported by the adoption.
-    let used = asking.await.ok().and_then(|reply| reply.keys.into_iter().max_by_key(|key| key.primary));
-    if let Some(used) = used
-        && !opened.authority()?.gossip_keys()?.contains(&used.key)
-    {
-        opened.authority()?.store_gossip_keys(&[used.key])?;
-    }
-    Ok(())
 }
 
 /// The tag of the machines that accept the keys of this state; `None` without keys.

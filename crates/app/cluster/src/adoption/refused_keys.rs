@@ -5,9 +5,9 @@ use muster_pki::{Authority, is_trusted};
 
 use super::survey::Survey;
 use super::takeover::trusted_by;
-use crate::agents::rotation::forget_guests;
 use crate::context::Context;
 use crate::open::Opened;
+use crate::rotation::forget_guests;
 use crate::state::unrecovered::Unrecovered;
 
 /// Whether a host with this tag trusts no key that the state has ever had. One that has only missed a rotation trusts a former

@@ -11,9 +11,9 @@ use muster_wireguard::REPORT;
 
 use crate::agents::on_each;
 use crate::context::Context;
+use crate::guards::{Consent, DirectProposal};
 use crate::open::Opened;
 use crate::resources::learning::{UNASKED, learn_endings};
-use crate::run::{Consent, DirectProposal};
 
 /// `silent` nodes are not asked. What they know stays in force on them, and their lists are read before they are replaced.
 pub(super) async fn learn(opened: &Opened, silent: &[(NodeName, String)], context: &Context) -> Result<(), Failure> {

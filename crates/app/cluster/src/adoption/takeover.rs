@@ -22,10 +22,10 @@ use super::refused_keys;
 use super::survey::{BOOTSTRAP, CATALOG, GOSSIP, Host, IDENTITY, SERVICE_SECRETS, Survey, TUNNEL};
 use crate::context::Context;
 use crate::file::secrets;
-use crate::lease;
+use crate::guards::DirectGoal;
 use crate::open::{EngineOptions, Opened};
-use crate::run::DirectGoal;
-use crate::run::services::STORED;
+use crate::services::STORED;
+use crate::state::lease;
 use crate::state::unrecovered::{Unrecovered, generated};
 
 pub(super) struct Takeover<'a> {

@@ -1,8 +1,6 @@
 //! Connects to the agents of a cluster's nodes, and explains why one does not answer.
 
-pub(crate) mod for_providers;
-pub(crate) mod no_agents;
-pub mod rotation;
+pub mod gossip;
 
 use std::ffi::OsStr;
 use std::fmt;

@@ -1,7 +1,4 @@
-//! Expiry of clusters: `expires` and `idle` in their files.
+//! Removes or stops the clusters whose `expires` or `idle` is over.
 
-pub mod check;
-pub mod process;
 pub mod remove_expired;
 mod stop;
-pub mod text;

@@ -27,13 +27,15 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
-use crate::expiry::check::{self, Attempt};
-use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take, wake};
 use crate::expiry::stop;
-use crate::lease;
+use crate::guards::{Consent, Refusal};
 use crate::open::{EngineOptions, Opened, Ready};
-use crate::run::{self, Consent, Goal, Initiator, Progress, Refusal, RemovalGoal};
-use crate::state::{backend, home, rollback};
+use crate::resources::expiry::check::{self, Attempt};
+use crate::resources::expiry::pending::{has_terms, terms, wait_for_exit};
+use crate::run::{self, Goal, Initiator, Progress, RemovalGoal};
+use crate::state::{lease, rollback};
+use crate::store::backend;
+use crate::store::reaper::{Identity, ensure, holder, lock_file, log_file, take};
 
 /// Maximum interval for checking: timers do not run while the machine is suspended.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
@@ -41,19 +43,6 @@ const POLL_INTERVAL: Duration = Duration::from_mins(1);
 const AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// How often the credentials for a removal are checked.
 const CHECK_EVERY: Duration = Duration::from_mins(15);
-/// How long `settle` waits for the process to end.
-const END_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Called after removing a cluster with an expiry: if it was the last one, waits until the process has exited.
-pub async fn settle(context: &Context) -> Result<(), Failure> {
-    let Some(holder) = holder(&context.paths)? else { return Ok(()) };
-    if has_terms(context).await? {
-        return Ok(());
-    }
-    wake(&context.paths)?;
-    wait_for_exit(&holder).await;
-    Ok(())
-}
 
 /// Takes the lease for `down`. If the process holds it, that is restarted: it may be waiting for machines that only the user can
 /// reach, and a removal can be interrupted at any point.
@@ -71,29 +60,6 @@ pub async fn take_lease(engine: &Engine, cluster: &ClusterName, context: &Contex
         return taken;
     }
     lease::take(engine, cluster, context).await
-}
-
-async fn wait_for_exit(holder: &Identity) {
-    // It is not a child process, so its end must be polled. If it is busy, it exits after its current check.
-    Backoff::from_millis(1, 50).within(END_TIMEOUT).poll(|| !process::is_alive(holder.pid, holder.start_ticks)).await;
-}
-
-async fn has_terms(context: &Context) -> Result<bool, Failure> {
-    Ok(!terms(context).await?.is_empty())
-}
-
-/// Returns the clusters with an expiry. Does not create the state again if it was deleted.
-async fn terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
-    if !context.has_state() {
-        return Ok(Vec::new());
-    }
-    let mut expiring = Vec::new();
-    for cluster in context.store()?.clusters().await? {
-        if cluster.term.is_some() && home::elsewhere(&cluster.name, context)?.is_none() {
-            expiring.push(cluster);
-        }
-    }
-    Ok(expiring)
 }
 
 /// The same for the process, which outlasts an outage of a shared database.

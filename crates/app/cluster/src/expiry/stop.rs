@@ -12,10 +12,11 @@ use muster_types::{NodeName, Phase, fold};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
-use crate::open::{EngineOptions, Opened};
-use crate::remove::deleted_nodes;
-use crate::run::{self, Consent, Goal, Initiator, OperationGoal, Progress};
+use crate::file::saved_files;
+use crate::guards::Consent;
+use crate::open::{ClusterFile, EngineOptions, Opened};
+use crate::run::remove::deleted_nodes;
+use crate::run::{self, Goal, Initiator, OperationGoal, Progress};
 
 /// How long work may take to leave a node. After that, the node is stopped nevertheless.
 const DRAIN: Duration = Duration::from_mins(2);

@@ -1,7 +1,6 @@
 //! Decides which cluster a command means, and tells the user if neither an argument nor the folder's file has said so.
 
 use std::path::Path;
-use std::sync::{Arc, Once};
 
 use muster_app::error::Failure;
 use muster_app::paths;
@@ -9,15 +8,6 @@ use muster_store::Store;
 use muster_types::ClusterName;
 
 use crate::context::Context;
-
-/// What a command knows about the way in which its cluster is chosen.
-#[derive(Debug, Clone, Default)]
-pub struct Choosing {
-    /// The value of `MUSTER_CLUSTER`, if no `-c` has replaced it.
-    pub inherited: Option<String>,
-    /// Set for a command that changes a cluster. It names an implied cluster once.
-    pub announcement: Option<Arc<Once>>,
-}
 
 impl Context {
     /// Selects the cluster: the argument (a name or a cluster file), `-c`, the file of the current folder, or the only existing

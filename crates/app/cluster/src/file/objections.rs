@@ -20,7 +20,7 @@ pub async fn check(compiled: &Compiled, context: &Context) -> Result<(), Failure
 }
 
 /// A cluster that does not exist has no access to end, and is refused before it gets keys.
-pub(super) async fn check_if_new(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn check_if_new(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     if record_of(compiled, context).await?.is_some() {
         return Ok(());
     }

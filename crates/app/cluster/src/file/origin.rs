@@ -1,30 +1,17 @@
-//! Finds out who applies a cluster file, and from which checkout and commit.
+//! Finds out from which checkout and commit a cluster file is applied.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use muster_app::paths::plain;
-use muster_sys::accounts::Database;
 
 use crate::context::Context;
-use crate::controller_dir::ControllerDir;
 use crate::file::read;
+use crate::state::author::host;
+use crate::store::controller_dir::ControllerDir;
 
 /// The file with the client's commit, among the files that a client uploads.
 pub const SENT_COMMIT: &str = ".muster/commit";
-/// The variable that replaces `USER@HOST`, for shared accounts and for jobs whose host names change.
-const AUTHOR: &str = "MUSTER_AUTHOR";
-const AUTHOR_CHARS_MAX: usize = 100;
-
-/// An operator of a controller cannot choose another name.
-pub(crate) fn author(context: &Context) -> String {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
-    let name = context.caller.clone().or_else(|| variable(AUTHOR)).unwrap_or_else(|| {
-        let own = || Database::system().user_name(nix::unistd::getuid().as_raw());
-        format!("{}@{}", variable("SUDO_USER").unwrap_or_else(own), host())
-    });
-    name.chars().filter(|letter| !letter.is_control()).take(AUTHOR_CHARS_MAX).collect()
-}
 
 /// Identifies the place of a cluster file: a path alone can exist on several machines.
 pub(crate) fn checkout(file: &Path, context: &Context) -> String {
@@ -65,8 +52,4 @@ pub(crate) fn lacks_commit(file: &Path, applied: Option<&str>, context: &Context
     let mut git = Command::new("git");
     git.args(["merge-base", "--is-ancestor", applied, "HEAD"]).current_dir(read::folder(file)).stdin(Stdio::null());
     !git.output().is_ok_and(|output| output.status.success())
-}
-
-fn host() -> String {
-    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }

@@ -14,8 +14,8 @@ use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use muster_types::ClusterName;
 
 use crate::context::Context;
-use crate::file::copy_list::CopyList;
-use crate::state::versions::kept_defaults;
+use crate::file::kept_defaults;
+use crate::versions::copy_list::CopyList;
 
 /// Maximum size of a cluster file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -169,7 +169,7 @@ impl Context {
     }
 
     /// The same with the defaults that the next `up` gives it.
-    pub(super) fn compile_as_next(&self, record: &ClusterRecord, file: &Path) -> Result<Compiled, Failure> {
+    pub(crate) fn compile_as_next(&self, record: &ClusterRecord, file: &Path) -> Result<Compiled, Failure> {
         self.compile_again_with(record, file, Retained::default(), kept_defaults::of_cluster(&record.name, self)?)
     }
 

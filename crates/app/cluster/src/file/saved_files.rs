@@ -13,9 +13,10 @@ use muster_types::ClusterName;
 use muster_types::Redacted;
 
 use crate::context::Context;
-use crate::controller_dir::ControllerDir;
-use crate::file::bundle::{Bundle, below};
-use crate::state::versions::{current, public_ports};
+use crate::file::public_ports;
+use crate::store::controller_dir::ControllerDir;
+use crate::versions::bundle::{Bundle, below};
+use crate::versions::current;
 
 /// The compiler reads files, so the current version is cached in this folder of the cluster.
 const FOLDER: &str = "saved-files";
@@ -57,13 +58,6 @@ pub fn compile(record: &ClusterRecord, context: &Context) -> Result<Compiled, Fa
     compiled.version = Some(saved.number);
     public_ports::withhold(&mut compiled, record, context)?;
     Ok(compiled)
-}
-
-/// Compiles the saved copies with the known secrets, for read-only commands. `None` if they cannot be read any more.
-pub async fn look(record: &ClusterRecord, context: &Context) -> Option<Compiled> {
-    let mut compiled = compile(record, context).ok()?;
-    context.with_saved_secrets().quiet().look_at(&mut compiled).await.ok()?;
-    Some(compiled)
 }
 
 /// The file that the cluster was created from, if the current user may access it: local commands read local files, commands of

@@ -1,9 +1,7 @@
 //! Observes the health of all resources of a cluster. Everything that shows health gets it from here.
 
-pub mod deadlines;
-pub mod drift;
+pub mod list;
 mod machines;
-pub mod record;
 
 use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
@@ -13,11 +11,11 @@ use muster_types::ResourceKind;
 
 use crate::context::Context;
 use crate::file::saved_files;
-use crate::open::{EngineOptions, Opened};
+use crate::open::{EngineOptions, Opened, cluster_file};
 use crate::resources;
 use crate::resources::resource::HealthInputs;
+use crate::state::health_record::Recorder;
 use crate::state::rollback;
-use record::Recorder;
 
 /// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
 pub const HEALTH_NODES_MAX: usize = 32;
@@ -44,7 +42,7 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
     };
     // Health must be shown even if the result cannot be stored.
     rollback::check(&*opened.store, context).await.ok();
-    Box::pin(crate::hosts::away::notice_returns(opened)).await?;
+    Box::pin(crate::open::away::notice_returns(opened)).await?;
     let recorder = Recorder::begin(&*opened.store, &cluster).await?;
     let firewalls = (runs_checks && checks != Checks::NodesIfSmall) || has_outdated_firewall_problem(&recorder);
     let probes = Probes { health_checks: runs_checks, firewalls };
@@ -76,7 +74,7 @@ async fn ask(
     let engine = opened.engine("status", EngineOptions::default())?.engine;
     // Only checks need the secrets.
     let file = if probes.health_checks {
-        saved_files::look(cluster, context).await
+        cluster_file::look_at_saved(cluster, context).await
     } else {
         saved_files::compile(cluster, context).ok()
     };
@@ -87,7 +85,8 @@ async fn ask(
     if !probes.firewalls || file.is_none() {
         status.conditions.extend(known.iter().filter(|known| known.kind == ResourceKind::Firewall).cloned());
     }
-    resources::add_conditions(HealthInputs { opened, cluster, applied: file.as_ref(), context }, &mut status).await?;
+    resources::add_conditions(HealthInputs { status: &mut status, opened, cluster, applied: file.as_ref(), context })
+        .await?;
 
     let redactor = opened.redactor();
     for condition in &mut status.conditions {

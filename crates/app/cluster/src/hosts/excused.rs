@@ -9,8 +9,7 @@ use muster_plan::Policy;
 use muster_types::{NodeName, fold};
 
 use crate::context::Context;
-use crate::file::saved_files;
-use crate::open::{EngineOptions, Opened};
+use crate::open::{EngineOptions, Opened, cluster_file};
 
 /// Leaves out the checks that fail already on nodes whose server is excluded and off, and warns of that.
 pub async fn excuse_checks(
@@ -30,7 +29,7 @@ pub async fn excuse_checks(
         return Ok(());
     }
     let Some(record) = opened.store.cluster(&opened.name).await? else { return Ok(()) };
-    let Some(applied) = Box::pin(saved_files::look(&record, context)).await else { return Ok(()) };
+    let Some(applied) = Box::pin(cluster_file::look_at_saved(&record, context)).await else { return Ok(()) };
     compiled.excused = Box::pin(engine.excused_checks(&applied)).await?;
 
     let mut by_check: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();

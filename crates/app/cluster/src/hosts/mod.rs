@@ -1,10 +1,8 @@
 //! The steps of commands that only clusters of existing machines need: passwords, spares, and what remains on hosts.
 
-pub mod away;
 pub mod examination;
 pub mod excused;
 pub mod hosts_file;
-pub mod invited;
 pub mod names;
 pub(crate) mod recognition;
 
@@ -20,6 +18,7 @@ use muster_engine::compile::{Compiled, ListedHost};
 use muster_engine::{Engine, EngineError, Overrides, Prepared};
 use muster_plan::{Plan, Verb};
 use muster_provider::{ExistingHosts, MachineBatch, PasswordKind, ProviderError, Remains};
+use muster_store::NodeRecord;
 use muster_types::{NodeName, RunId, Timestamp, fold_names};
 
 use crate::context::Context;
@@ -298,4 +297,23 @@ fn with_spares(compiled: &Compiled, nodes: &[NodeName]) -> Vec<MachineBatch> {
 fn needing_login(plan: &Plan) -> Vec<NodeName> {
     let actions = plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Configure));
     actions.map(|action| action.node.clone()).collect()
+}
+
+/// Nodes on existing hosts that the provider has no record of, as after restoring a backup that lacks those records.
+pub async fn unrecorded_hosts(opened: &Opened) -> Result<Vec<NodeName>, Failure> {
+    let Some(hosts) = opened.providers.existing_hosts() else { return Ok(Vec::new()) };
+    let mut known: BTreeSet<NodeName> = hosts.recorded()?.into_iter().filter_map(|(_, node)| node).collect();
+    // An interrupted removal may have deleted the record.
+    known.extend(opened.store.open_intents(&opened.name).await?.into_iter().map(|intent| intent.node));
+    let is_on_host = |node: &NodeRecord| {
+        node.machine.as_ref().is_some_and(|id| opened.providers.of(id).capabilities().existing_hosts.is_some())
+    };
+    Ok(opened
+        .nodes()
+        .await?
+        .into_iter()
+        .filter(is_on_host)
+        .map(|node| node.name)
+        .filter(|node| !known.contains(node))
+        .collect())
 }

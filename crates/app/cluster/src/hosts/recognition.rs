@@ -1,4 +1,4 @@
-//! Keeps a node on its host when that has another name or address, and adds the changes of hosts to plans.
+//! Asks the agents whether hosts have changed their addresses, and adds the changes of hosts to plans.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,63 +9,17 @@ use muster_app::exit::ExitStatus;
 use muster_engine::compile::{Compiled, ListedHost};
 use muster_engine::{AgentLinks as _, LinkError};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};
-use muster_provider::{MachineBatch, Recognised};
-use muster_spec::short_host_name;
+use muster_provider::Recognised;
 use muster_types::{NodeName, ResourceKind, fold_names};
 
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::open::Opened;
+use crate::open::numbering::{recognise, recorded_places, renumber};
+use crate::open::{ClusterFile, Opened};
 
 /// An agent that takes longer is left to the plan.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-async fn recorded_places(opened: &Opened) -> Result<BTreeMap<NodeName, String>, Failure> {
-    Ok(opened.store.cluster(&opened.name).await?.map(|record| record.reading.hosts).unwrap_or_default())
-}
-
-async fn recognise(
-    compiled: &Compiled,
-    opened: &Opened,
-    doubted: &[NodeName],
-) -> Result<Vec<(ListedHost, Recognised)>, Failure> {
-    let Some(provider) = opened.providers.existing_hosts() else { return Ok(Vec::new()) };
-    let hosts = compiled.hosts();
-    let machines: Vec<MachineBatch> = hosts.iter().map(|host| host.machine.clone()).collect();
-    Ok(hosts.into_iter().zip(provider.recognise(&machines, doubted).await?).collect())
-}
-
-/// Gives renamed hosts the numbers of their nodes. Returns the hosts whose claims cannot be read.
-pub(crate) async fn renumber(
-    compiled: &mut Compiled,
-    opened: &Opened,
-    doubted: &[NodeName],
-) -> Result<Vec<MachineBatch>, Failure> {
-    let found = recognise(compiled, opened, doubted).await?;
-    if found.iter().any(|(host, found)| matches!(found, Recognised::Renamed(node) if host.node.as_ref() != Some(node)))
-    {
-        let before = recorded_places(opened).await?;
-        let mut places = if before.is_empty() { compiled.reading.hosts.clone() } else { before.clone() };
-        for (host, recognised) in &found {
-            let Recognised::Renamed(node) = recognised else { continue };
-            // The node is on its way to a spare, or it is unknown which host its entry means now.
-            let stays = found.iter().any(|(other, found)| {
-                before.get(node) == Some(&other.place) && matches!(found, Recognised::Spare | Recognised::Unknown(_))
-            });
-            let is_named_after_it = !node.is_numbered() || short_host_name(&host.name).as_ref() == Some(node);
-            if !stays && compiled.spec.group_of(node).map_or(is_named_after_it, |group| group.name == host.group) {
-                // A node that has lost its entry keeps its number until it is removed.
-                places.values_mut().filter(|place| **place == host.place).for_each(String::clear);
-                places.insert(node.clone(), host.place.clone());
-            }
-        }
-        compiled.keep_hosts(&places);
-    }
-    let unknown = found.into_iter().filter(|(_, found)| matches!(found, Recognised::Unknown(_)));
-    Ok(unknown.map(|(host, _)| host.machine).collect())
-}
-
-/// The same after asking the agents, whose certificates show whether addresses have changed hands. May ask for passwords.
+/// Calls `renumber` after asking the agents, whose certificates show whether addresses have changed hands. May ask for passwords.
 pub(super) async fn verify(compiled: &mut Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
     let Some(hosts) = opened.hosts(context).filter(|_| opened.authority.is_some()) else { return Ok(()) };
     let (links, places, mut nodes) = (opened.links()?, recorded_places(opened).await?, opened.nodes().await?);

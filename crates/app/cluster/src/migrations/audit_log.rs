@@ -6,9 +6,9 @@ use muster_app::error::Failure;
 use muster_store::{Documents, StoreError, Write};
 use serde_json::{Map, Value};
 
-use super::state_files::FILE_PREFIX;
-use crate::audit::{ORDERS, TASKS};
 use crate::context::Context;
+use crate::state::audit::{ORDERS, TASKS};
+use crate::store::migrations::state_files::FILE_PREFIX;
 
 type Entry = Map<String, Value>;
 

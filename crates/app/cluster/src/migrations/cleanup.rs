@@ -5,11 +5,11 @@ use muster_pki::named::Authorities;
 use muster_store::CLUSTERS;
 use muster_types::ClusterName;
 
-use super::former_state::FOLDER;
-use super::{state_files, steps};
-use crate::context::Context;
-use crate::state::backup::file::queue_file;
-use crate::state::files::remove_folder;
+use crate::context::{Context, conversion};
+use crate::store::backup_file::queue_file;
+use crate::store::files::remove_folder;
+use crate::store::migrations::former_state::FOLDER;
+use crate::store::migrations::state_files;
 
 /// Where the conversion of versions 0.4 and 0.5 has saved its backup.
 const EARLIER_FOLDER: &str = "before-format-4";
@@ -17,7 +17,7 @@ const EARLIER_FOLDER: &str = "before-format-4";
 /// Deletes what conversions have kept of a cluster that is being removed.
 pub(crate) fn forget(cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
     remove_folder(&context.paths.state.join(state_files::COPY).join(CLUSTERS).join(cluster.as_str()))?;
-    steps::forget(cluster, context)
+    conversion::forget(cluster, context)
 }
 
 /// The backups contain keys, so they leave with the last cluster, CA, operator or task of the state.

@@ -6,7 +6,7 @@ use muster_store_sql::migrations::StoredCluster;
 
 use super::versions::{convert_all, with_source};
 use crate::context::Context;
-use crate::file::bundle::Bundle;
+use crate::versions::bundle::Bundle;
 
 pub(super) fn record_defaults(cluster: &mut StoredCluster, context: &Context) -> Result<(), Failure> {
     convert_all(cluster, context, |bundle| {

@@ -5,9 +5,9 @@ use muster_pki::Authority;
 use muster_store_sql::migrations::StoredCluster;
 use serde::{Deserialize, Serialize};
 
-use crate::agents::rotation::holders::{Held, NAME, Stored};
 use crate::context::Context;
-use crate::state::versions::{History, Version};
+use crate::state::key_holders::{Held, NAME, Stored};
+use crate::versions::{History, Version};
 
 /// Stands for the authors of versions before 0.4.
 const UNRECORDED: &str = "(no name recorded)";

@@ -10,7 +10,7 @@ use muster_types::text;
 
 use super::versions::{convert_all, with_source};
 use crate::context::Context;
-use crate::file::bundle::{Bundle, Content};
+use crate::versions::bundle::{Bundle, Content};
 
 pub(super) fn convert_to_text(cluster: &mut StoredCluster, context: &Context) -> Result<(), Failure> {
     convert_all(cluster, context, with_text)

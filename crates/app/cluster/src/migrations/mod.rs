@@ -1,32 +1,24 @@
-//! Converts the stored data of earlier releases. No other code on the owner's side knows a release.
+//! Converts the stored data of earlier releases. Apart from `store::migrations`, no other code on the owner's side knows a release.
 //!
 //! The first use of such a state converts it in two stages:
 //!
-//! 1. [`tables`] saves a backup, and raises the numbers of the formats, which locks earlier programs out. The same transaction
+//! 1. `store::migrations::tables` saves a backup, and raises the numbers of the formats, which locks earlier programs out. The same transaction
 //!    marks every cluster as unconverted.
-//! 2. [`steps`] runs the two lists below for what is marked, and removes the marks. Marks travel with backups and moves, so a
+//! 2. `context::conversion` runs the two lists below for what is marked, and removes the marks. Marks travel with backups and moves, so a
 //!    restored cluster is converted in the same way.
 
 mod audit_log;
 pub(crate) mod cleanup;
 pub(crate) mod edition;
-mod former_state;
 mod image_builds;
 mod key_holders;
 mod machine_tables;
 mod node_documents;
-pub mod preview;
-pub(crate) mod reaper;
 mod saved_files;
 mod sentences;
-pub(crate) mod state_files;
-pub(crate) mod steps;
-pub(crate) mod tables;
 mod versions;
 
-pub use self::steps::Steps;
-use self::steps::{ClusterStep, StateStep};
-pub use self::tables::{announce, documents, pending_backup};
+use crate::context::conversion::{ClusterStep, StateStep, Steps};
 
 /// The steps for each cluster, in their order.
 ///

@@ -5,8 +5,8 @@ use muster_engine::compile::Retained;
 use muster_store_sql::migrations::StoredCluster;
 
 use crate::context::Context;
-use crate::file::bundle::Bundle;
-use crate::state::versions::{History, current};
+use crate::versions::bundle::Bundle;
+use crate::versions::{History, current};
 
 pub(super) fn add_version(cluster: &mut StoredCluster, context: &Context) -> Result<(), Failure> {
     let record = &cluster.record;

@@ -6,7 +6,7 @@ use muster_store_sql::migrations::StoredCluster;
 use muster_types::Phase;
 
 use crate::context::Context;
-use crate::health::record::{DOCUMENT, HealthRecord};
+use crate::state::health_record::{DOCUMENT, HealthRecord};
 
 #[expect(clippy::unnecessary_wraps, reason = "all steps have one signature")]
 pub(super) fn mark_failed_updates(cluster: &mut StoredCluster, _: &Context) -> Result<(), Failure> {

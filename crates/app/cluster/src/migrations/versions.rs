@@ -11,9 +11,8 @@ use muster_store::Write;
 use muster_store_sql::migrations::StoredCluster;
 
 use crate::context::Context;
-use crate::file::bundle::Bundle;
-use crate::file::read::folder;
-use crate::state::versions::{current, history};
+use crate::versions::bundle::Bundle;
+use crate::versions::{current, history};
 
 /// Replaces each version for which `convert` returns another bundle.
 pub(super) fn convert_all(
@@ -52,7 +51,8 @@ pub(super) fn with_source<T>(
     bundle.unpack(temporary.path(), None)?;
     let (file, reach) = bundle.main_file(temporary.path())?;
     let text = bundle.files.get(&bundle.main).map(|content| content.0.clone()).unwrap_or_default();
-    let source = Source { path: file.display().to_string(), text, folder: folder(&file) };
+    let folder = file.parent().unwrap_or(&reach.root).to_owned();
+    let source = Source { path: file.display().to_string(), text, folder };
 
     let root = reach.root.clone();
     Ok(read(&source, &Disk::within(Some(reach)), &root))

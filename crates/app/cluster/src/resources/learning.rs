@@ -9,8 +9,9 @@ use muster_types::{ClusterName, NodeName, OneLine, Phase, SignedDuration};
 
 use crate::agents::on_each;
 use crate::context::Context;
-use crate::controller_dir::{ControllerDir, operators};
 use crate::open::Opened;
+use crate::state::operators;
+use crate::store::controller_dir::ControllerDir;
 
 /// The document with the nodes that have not answered yet.
 pub(crate) const UNASKED: &str = "ended-access-unasked";

@@ -3,7 +3,8 @@
 //! See `docs/decisions/0104-resource-kinds.md`.
 
 pub mod certificates;
-mod expiry;
+pub mod deadlines;
+pub mod expiry;
 mod hosts;
 pub mod learning;
 pub mod notify;
@@ -16,14 +17,13 @@ mod state;
 mod tunnels;
 mod workers;
 
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
-use muster_engine::Kind;
+use muster_engine::{AnyResource, Kind};
 
-use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
+use resource::{AroundNodes, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
 
 /// `None` for a kind that the engine implements alone.
-fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
+fn implementation<'a: 'p, 'p>(kind: Kind) -> Option<&'p dyn AnyResource<AroundNodes<'a, 'p>>> {
     match kind {
         Kind::Networks
         | Kind::Cloud
@@ -51,29 +51,29 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
     }
 }
 
-fn all() -> Vec<&'static dyn AnyResource> {
-    Kind::ALL.iter().copied().filter_map(implementation).collect()
-}
-
 pub(crate) async fn plan<'a>(inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
     let mut plan = ResourcePlan::default();
-    for resource in all() {
+    for kind in Kind::ALL {
+        let Some(resource) = implementation(*kind) else { continue };
         plan.append(resource.observe_and_plan(inputs).await?);
     }
     Ok(plan)
 }
 
-pub(crate) fn plan_removal<'a>(inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+pub(crate) async fn plan_removal<'a>(inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
     let mut plan = ResourcePlan::default();
-    for resource in all() {
-        plan.append(resource.removal(inputs));
+    for kind in Kind::ALL {
+        let Some(resource) = implementation(*kind) else { continue };
+        plan.append(resource.removal(inputs).await);
     }
     plan
 }
 
-pub(crate) async fn add_conditions(inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-    for resource in all() {
-        resource.health(inputs, status).await?;
+pub(crate) async fn add_conditions(inputs: HealthInputs<'_>) -> Result<(), Failure> {
+    let HealthInputs { status, opened, cluster, applied, context } = inputs;
+    for kind in Kind::ALL {
+        let Some(resource) = implementation(*kind) else { continue };
+        resource.health(HealthInputs { status: &mut *status, opened, cluster, applied, context }).await?;
     }
     Ok(())
 }

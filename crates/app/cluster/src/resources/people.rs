@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use muster_api::access::{Credentials, END_ACCESS, EndAccess, Endings};
-use muster_api::{Condition, HealthState, StatusDocument};
+use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_engine::compile::Compiled;
 use muster_engine::endings;
 use muster_plan::{ResourceChange, ResourceVerb};
@@ -13,11 +14,11 @@ use muster_store::NodeRecord;
 use muster_types::{NodeName, OneLine, Phase, ResourceKind};
 
 use super::learning::learn_endings;
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::agents::on_each;
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
-use crate::open::{EngineOptions, Opened};
+use crate::file::saved_files;
+use crate::open::{ClusterFile, EngineOptions, Opened, cluster_file};
 
 pub(super) struct People;
 
@@ -25,10 +26,10 @@ pub(super) struct People;
 type Lacking = Vec<(NodeRecord, String)>;
 
 #[async_trait]
-impl Resource for People {
-    type Seen<'a> = Lacking;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for People {
+    type Seen = Lacking;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Lacking, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Lacking, Failure> {
         let ClusterFile { compiled, opened } = inputs.cluster;
         Box::pin(learn_endings(opened, |_| true, inputs.context)).await?;
         let endings = endings::read(&inputs.context.pki(&opened.name))?;
@@ -43,7 +44,7 @@ impl Resource for People {
         lacking(opened, &endings, |_| true).await
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Lacking) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Lacking) -> Result<ResourcePlan<'a>, Failure> {
         if seen.is_empty() {
             return Ok(ResourcePlan::default());
         }
@@ -54,17 +55,18 @@ impl Resource for People {
         Ok(ResourcePlan::of(seen.into_iter().map(entry).collect()).with_orders(orders))
     }
 
-    fn plan_removal<'a>(&self, _: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, _: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         // On existing hosts, the access stays ended.
         ResourcePlan::default()
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
         let endings = endings::read(&inputs.context.pki(&inputs.opened.name))?;
-        let answers = |name: &NodeName| status.nodes.iter().any(|node| node.name == *name && node.agent.is_some());
+        let answers =
+            |name: &NodeName| inputs.status.nodes.iter().any(|node| node.name == *name && node.agent.is_some());
         for (record, cause) in lacking(inputs.opened, &endings, answers).await? {
             let condition = Condition::new(ResourceKind::Configuration, name_for(&record), HealthState::Warning, cause);
-            status.conditions.push(condition.with_remedy("run `muster up`; a controller does this by itself"));
+            inputs.status.conditions.push(condition.with_remedy("run `muster up`; a controller does this by itself"));
         }
         Ok(())
     }
@@ -132,7 +134,7 @@ pub async fn send(
     };
     let endings = &endings::read(&context.pki(&opened.name))?;
     let engine = &opened.engine("access", EngineOptions::default())?.engine;
-    let file = &saved_files::look(&cluster, context).await;
+    let file = &cluster_file::look_at_saved(&cluster, context).await;
 
     let results = on_each(&opened.links()?, records, |record, link| async move {
         let login = engine.login_to_keep(record, file.as_ref()).await;

@@ -1,6 +1,7 @@
-//! Defines what a run and a status ask of each kind of resource outside the engine.
+//! Defines the inputs, plans and orders of the kinds of resources outside the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -8,59 +9,28 @@ use async_trait::async_trait;
 use muster_api::StatusDocument;
 use muster_app::error::Failure;
 use muster_engine::compile::{Compiled, OtherAddresses};
-use muster_engine::{Engine, Extent};
+use muster_engine::{Engine, Extent, Layer};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_store::ClusterRecord;
 use muster_types::{NodeName, ResourceKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
-use crate::file::ClusterFile;
 use crate::hosts::Hosts;
-use crate::open::Opened;
-use crate::run::services::ServicePlan;
+use crate::open::{ClusterFile, Opened};
+use crate::services::ServicePlan;
 
-/// No method changes a resource: only the `Orders` of a plan do.
-#[async_trait]
-pub(super) trait Resource: Sync {
-    /// What a plan needs to know besides the applied file and the plan for the nodes.
-    type Seen<'a>: Send;
+/// The layer of the kinds that change before or after the engine's work on nodes. Orders may keep what lives for `'a`.
+pub(super) struct AroundNodes<'a, 'p>(PhantomData<&'p &'a ()>);
 
-    /// Asks the store, hosts and agents.
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure>;
-
-    /// Compares the observation with the file, and asks no machine.
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure>;
-
-    /// Plans towards no cluster. What cannot be observed gets an entry too, and never prevents the removal.
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a>;
-
-    /// Observes the resources, and adds their health to a status that has the nodes.
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure>;
-}
-
-/// A `Resource` without the type of its observation, so that all kinds fit into one list.
-#[async_trait]
-pub(super) trait AnyResource: Sync {
-    async fn observe_and_plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure>;
-    fn removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a>;
-    async fn health(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure>;
-}
-
-#[async_trait]
-impl<R: Resource> AnyResource for R {
-    async fn observe_and_plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
-        let seen = self.observe(inputs).await?;
-        self.plan(inputs, seen)
-    }
-
-    fn removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
-        self.plan_removal(inputs)
-    }
-
-    async fn health(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        self.conditions(inputs, status).await
-    }
+impl<'a, 'p> Layer for AroundNodes<'a, 'p> {
+    type PlanInputs = &'p PlanInputs<'a, 'p>;
+    type Plan = ResourcePlan<'a>;
+    type Error = Failure;
+    type RemovalInputs = &'p RemovalInputs<'a, 'p>;
+    type Removal = ResourcePlan<'a>;
+    type HealthInputs = HealthInputs<'p>;
+    type Health = Result<(), Failure>;
 }
 
 /// The steps that carry out the entries of one kind.
@@ -76,7 +46,6 @@ pub(crate) enum Stage {
     AfterNodes,
 }
 
-/// Orders may keep what lives for `'a`.
 pub(crate) struct PlanInputs<'a, 'p> {
     pub(crate) cluster: &'a ClusterFile,
     pub(crate) context: &'a Context,
@@ -102,8 +71,9 @@ pub(crate) struct RemovalInputs<'a, 'p> {
     pub(crate) applied: Option<&'p Compiled>,
 }
 
-#[derive(Clone, Copy)]
 pub(crate) struct HealthInputs<'a> {
+    /// It has the nodes, and each kind adds its conditions.
+    pub(crate) status: &'a mut StatusDocument,
     pub(crate) opened: &'a Opened,
     pub(crate) cluster: &'a ClusterRecord,
     /// The file of the last `up`, if it can be read.

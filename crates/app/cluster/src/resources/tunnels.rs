@@ -4,26 +4,25 @@ use std::net::IpAddr;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
-use muster_engine::AgentLinks as _;
 use muster_engine::vpn::{Network, Vpn};
+use muster_engine::{AgentLinks as _, Resource};
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::{Phase, ResourceKind};
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::context::Context;
 use crate::open::Opened;
-use crate::run::services::{self, ServiceClient};
+use crate::services::{self, ServiceClient};
 
 pub(super) struct Tunnels;
 
 #[async_trait]
-impl Resource for Tunnels {
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Tunnels {
     /// The services that may run on nodes which move.
-    type Seen<'a> = Vec<String>;
+    type Seen = Vec<String>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         if inputs.moved.is_empty() {
             return Ok(Vec::new());
         }
@@ -33,7 +32,7 @@ impl Resource for Tunnels {
         Ok(all.into_keys().collect())
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, moving: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, moving: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let entry = |service: String| {
             let name = muster_failover::base_name(&service);
             let reason = format!(
@@ -48,12 +47,12 @@ impl Resource for Tunnels {
         Ok(ResourcePlan::of(changes).with_orders(Removal { opened: &inputs.cluster.opened, context: inputs.context }))
     }
 
-    fn plan_removal<'a>(&self, _: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, _: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         // Tunnels end with their machines.
         ResourcePlan::default()
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>, _: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, _: HealthInputs<'p>) -> Result<(), Failure> {
         // That of the VPN covers them.
         Ok(())
     }

@@ -18,17 +18,19 @@ use muster_store::ClusterRecord;
 use muster_types::NodeName;
 
 use crate::context::Context;
-use crate::expiry::{check, process, remove_expired, text};
-use crate::file::ClusterFile;
-use crate::open::{EngineOptions, Opened};
-use crate::run::plan_file::PlanFile;
+use crate::guards::plan_file::PlanFile;
+use crate::guards::{Consent, Refusal};
+use crate::open::{ClusterFile, EngineOptions, Opened};
+use crate::resources::expiry::{check, pending, text};
 use crate::run::planning::Orders;
 use crate::run::scale::{RemovalOrder, Wanted};
 use crate::run::upgrade::{self, UpgradeRequest};
-use crate::run::{self, Approved, Consent, FileGoal, Goal, Progress, Proposal, Refusal};
+use crate::run::{self, Approved, FileGoal, Goal, Progress, Proposal, remove};
 use crate::select::choose_with_hosts;
-use crate::state::versions::Undone;
-use crate::{lease, remove};
+use crate::services;
+use crate::state::lease;
+use crate::store::reaper;
+use crate::versions::Undone;
 
 /// How a plan is carried out.
 #[derive(Debug, Clone)]
@@ -106,7 +108,7 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     };
 
     if request.extent != Extent::Nodes {
-        run::services::wait_for_other_changes(opened, context).await?;
+        services::wait_for_other_changes(opened, context).await?;
     }
 
     let batch = policy.batch;
@@ -245,9 +247,9 @@ async fn explain(engine: &Engine, proposal: &Proposal<'_>, refusal: Refusal) -> 
 async fn report_expiry(opened: &Opened, context: &Context) -> Result<(), Failure> {
     let record = opened.store.cluster(&opened.name).await?;
     let Some(record @ ClusterRecord { term: Some(term), .. }) = record else {
-        return remove_expired::settle(context).await;
+        return pending::settle(context).await;
     };
-    process::call(&context.paths)?;
+    reaper::call(&context.paths)?;
     context.reporter.detail(&text::sentence(opened.name.as_str(), term.ends_at, term.idle_ms));
     check::warn(&record, context).await;
     Ok(())

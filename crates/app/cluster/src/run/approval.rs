@@ -2,8 +2,8 @@
 
 use muster_app::error::Failure;
 
+use crate::guards::{self, Consent, Refusal};
 use crate::run::FilePlan;
-use crate::run::guards::{self, Consent, Refusal};
 use crate::run::planning::{Orders, Proposal};
 
 /// A proposal that all guards have admitted.

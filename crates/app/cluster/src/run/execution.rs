@@ -7,13 +7,13 @@ use muster_app::error::Failure;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
+use crate::guards::Consent;
 use crate::open::Ready;
 use crate::run::approval::{Approved, approve};
 use crate::run::goals::Finished;
-use crate::run::guards::Consent;
 use crate::run::planning::{Goal, Orders, Proposal, plan};
+use crate::run::recording::copied_content;
 use crate::run::runner::{Progress, Runner};
-use crate::state::copied_content;
 
 /// `ready` has the engine that has made the plan, which keeps the lease afterwards, unless a user's run has waited for
 /// services. A cancelled token stops the run at a point from which the next one continues.

@@ -5,7 +5,8 @@ use muster_pki::Secrets;
 use muster_store::ClusterRecord;
 
 use crate::context::Context;
-use crate::open::{Opened, WantedProvider, recorded};
+use crate::open::Opened;
+use crate::open::providers::{WantedProvider, recorded};
 
 /// `opened` has the providers of the new file.
 pub(super) async fn hazard(record: &ClusterRecord, opened: &Opened, context: &Context) -> Option<EngineError> {

@@ -4,23 +4,20 @@
 
 pub mod apply;
 mod approval;
-mod content;
-mod direct;
+pub mod drift;
 mod execution;
 mod fixed_networks;
 mod goals;
-mod guards;
 mod known_warnings;
 pub mod node_operations;
-pub mod plan_file;
 mod planning;
+pub(crate) mod recording;
+pub mod remove;
 mod runner;
 pub mod scale;
-pub mod services;
 pub mod upgrade;
 
 pub use approval::{Approved, Refused, approve};
-pub use direct::{DirectGoal, DirectProposal, Permit};
 pub use execution::{carry_out, execute};
 pub use goals::fence::FenceGoal;
 pub use goals::file::{FileGoal, FilePlan};
@@ -28,6 +25,7 @@ pub use goals::operation::OperationGoal;
 pub use goals::removal::RemovalGoal;
 pub use goals::repair::RepairGoal;
 pub use goals::{Finished, Initiator};
-pub use guards::{Consent, Question, Refusal};
 pub use planning::{Goal, Proposal, plan};
 pub use runner::Progress;
+
+pub use crate::guards::{Consent, DirectGoal, DirectProposal, Permit, Question, Refusal, plan_file};

@@ -13,11 +13,12 @@ use muster_store::IntentAction;
 use muster_types::NodeName;
 
 use crate::context::Context;
-use crate::controller_dir::restart::{self, HostRestart};
-use crate::file::ClusterFile;
-use crate::lease;
-use crate::open::EngineOptions;
-use crate::run::{self, Consent, Goal, Initiator, OperationGoal, services};
+use crate::controller::restart::{self, HostRestart};
+use crate::guards::Consent;
+use crate::open::{ClusterFile, EngineOptions};
+use crate::run::{self, Goal, Initiator, OperationGoal};
+use crate::services;
+use crate::state::lease;
 
 /// How long after an order to reboot this machine a process may still run.
 const SHUTDOWN_MAX: Duration = Duration::from_mins(1);

@@ -8,6 +8,7 @@ use muster_engine::{Engine, Extent};
 use muster_plan::{Plan, Policy};
 
 use crate::context::Context;
+use crate::guards::{self, Consent, Facts, Findings, Purpose, Refusal};
 use crate::open::Opened;
 use crate::run::goals::Initiator;
 use crate::run::goals::fence::{FenceGoal, FencePlan};
@@ -15,7 +16,6 @@ use crate::run::goals::file::{FileGoal, FilePlan};
 use crate::run::goals::operation::{OperationGoal, OperationPlan};
 use crate::run::goals::removal::{RemovalGoal, RemovalPlan};
 use crate::run::goals::repair::{RepairGoal, RepairPlan};
-use crate::run::guards::{self, Consent, Facts, Findings, Purpose, Refusal};
 use crate::state::outdated::{self, Outdated};
 
 /// What a run is to achieve.

@@ -11,13 +11,15 @@ use muster_plan::{Batch, Plan, Policy};
 use muster_types::upgrade::RELEASE;
 use muster_types::{NodeName, fold};
 
+use crate::agents::gossip;
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
-use crate::open::EngineOptions;
+use crate::guards::{Consent, Question};
+use crate::open::{ClusterFile, EngineOptions, cluster_file};
 use crate::resources::learning;
 use crate::run::node_operations::{self, OperationRequest};
-use crate::run::{self, Consent, FileGoal, Goal, Question, services};
-use crate::{adoption, lease};
+use crate::run::{self, FileGoal, Goal};
+use crate::services;
+use crate::state::lease;
 
 /// Agents to upgrade, and how.
 pub struct UpgradeRequest {
@@ -53,7 +55,7 @@ pub async fn carry_out(request: &UpgradeRequest, cluster: &ClusterFile, context:
 
     if end.status() == ExitStatus::DONE && !learning::unasked(&cluster.opened.name, context)?.is_empty() {
         // The state was restored while the agents could not be asked for these keys.
-        Box::pin(adoption::recover_gossip_keys(&cluster.opened, context)).await?;
+        Box::pin(gossip::recover_gossip_keys(&cluster.opened, context)).await?;
     }
     Ok(end)
 }
@@ -67,7 +69,7 @@ pub(super) async fn before_run(
     let opened = &cluster.opened;
     let mut applied = None;
     if let Some(record) = opened.store.cluster(&opened.name).await? {
-        applied = saved_files::look(&record, context).await;
+        applied = cluster_file::look_at_saved(&record, context).await;
     }
     let applied = applied.map(|compiled| ClusterFile { compiled, opened: opened.clone() });
 

@@ -10,10 +10,10 @@ use muster_store::{ClusterRecord, Documents};
 use muster_types::ClusterName;
 use serde::{Deserialize, Serialize};
 
-use super::backend;
-use super::files::HOME;
 use crate::context::Context;
-use crate::controller_dir::move_mark;
+use crate::store::backend;
+use crate::store::controller_dir::move_mark;
+use crate::store::files::HOME;
 
 #[derive(Serialize, Deserialize)]
 struct Home {
@@ -51,7 +51,7 @@ pub(crate) struct Uses {
 }
 
 impl Uses {
-    pub(super) fn of(record: &ClusterRecord) -> Self {
+    pub(crate) fn of(record: &ClusterRecord) -> Self {
         let providers = record.providers().map(|provider| provider.name.to_owned()).collect();
         Self { providers, hosts: record.reading.hosts.values().cloned().collect() }
     }

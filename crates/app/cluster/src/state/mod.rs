@@ -1,22 +1,19 @@
-//! The state as a whole: where it is, backups, and clusters of which only a part is known.
+//! Reads and writes the records of the state that need no open cluster, and backs up or moves the state as a whole.
 
-pub mod backend;
+pub mod audit;
+pub(crate) mod author;
 pub mod backlog;
 pub mod backup;
 pub mod backup_log;
 pub mod controllers;
-pub(crate) mod copied_content;
-pub(crate) mod files;
-pub(crate) mod holder;
+pub mod health_record;
 pub mod home;
-pub mod lock_wait;
-pub mod lost_keys;
-pub mod orphans;
+pub(crate) mod key_holders;
+pub mod lease;
+pub mod operators;
 pub mod outdated;
 pub mod relocation;
 pub(crate) mod removed;
-pub mod restore;
 pub mod rollback;
 pub mod template_outputs;
 pub(crate) mod unrecovered;
-pub mod versions;

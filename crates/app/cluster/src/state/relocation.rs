@@ -15,15 +15,15 @@ use muster_store::{ClusterRecord, Documents, Durability, StoreError};
 use muster_store_sql::{DOCUMENTS, DOCUMENTS_FILE, RECORDS, SqlDocuments, held_leases};
 use muster_types::Timestamp;
 
-use super::backend::{self, Configured, Marker};
-use super::files::{HISTORY, HOME};
-use super::holder::holder;
 use super::template_outputs::TemplateOutputs;
 use super::{home, rollback};
-use crate::context::Context;
-use crate::controller_dir::ControllerDir;
-use crate::expiry::process as reaper;
-use crate::migrations::{steps, tables};
+use crate::context::{Context, conversion};
+use crate::store::backend::{self, Configured, Marker};
+use crate::store::controller_dir::ControllerDir;
+use crate::store::files::{HISTORY, HOME};
+use crate::store::holder::holder;
+use crate::store::migrations::tables;
+use crate::store::reaper;
 
 /// The statements that a file refuses while it is moved, also for processes that have it open.
 const FROZEN_RECORDS: [&str; 5] =
@@ -54,7 +54,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
     if !is_marked {
         // The configuration may name the database already, so the files are chosen here.
         backend::switch_to(paths, None);
-        steps::convert_state(context)?;
+        conversion::convert_state(context)?;
     }
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let server = if is_marked { backend::join(paths, &configured)? } else { configured.connect(paths)? };
@@ -84,7 +84,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
         Moved { place: server.location(), clusters: backend::count_clusters(&target)?, configuration, old_files };
     backend::switch_to(paths, Some((configured, server)));
     tables::check_again();
-    steps::run(context)?;
+    conversion::run(context)?;
     reaper::restart(paths)?;
     Ok(moved)
 }
@@ -100,7 +100,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
     let source = connect(&server)?;
     if Moves::read(&source).map_err(failure)?.to.is_none() {
-        steps::convert_state(context)?;
+        conversion::convert_state(context)?;
     }
     if lock(&source)?.to.as_ref() != Some(&folder) {
         server.require_present().map_err(failure)?;

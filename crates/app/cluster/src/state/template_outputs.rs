@@ -9,8 +9,8 @@ use muster_app::paths::Paths;
 use muster_store::Documents;
 use muster_types::ClusterName;
 
-use super::files::TEMPLATE_OUTPUTS;
 use crate::context::Context;
+use crate::store::files::TEMPLATE_OUTPUTS;
 
 #[derive(Debug, Clone)]
 pub enum TemplateOutputs {

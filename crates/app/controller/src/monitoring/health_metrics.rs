@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use muster_api::{Condition, HealthState, StatusDocument};
-use muster_cluster::health::record::unobservable;
+use muster_cluster::state::health_record::unobservable;
 use muster_types::ClusterName;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;

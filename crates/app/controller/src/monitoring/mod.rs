@@ -18,7 +18,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use muster_api::Permission;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_queue_sql::TaskQueue;
 use muster_server::{Controller, Description, Problem};
 use muster_types::{NodeName, Timestamp};

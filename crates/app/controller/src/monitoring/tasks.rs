@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_queue_sql::TaskQueue;
 use muster_task::QueueStats;
 use muster_types::Timestamp;

@@ -8,8 +8,8 @@ use axum::routing::any;
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
-use muster_cluster::state::backend;
+use muster_cluster::store::backend;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_server::{Controller, Listening, Problem};
 use tokio_util::sync::CancellationToken;
 

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::file::selected_record;
+use muster_cluster::open::cluster_file::selected_record;
 use muster_cluster::resources::notify::stored::{self, Setting};
 use muster_cluster::resources::notify::warn_without_controller;
 use muster_types::{ClusterName, Timestamp};

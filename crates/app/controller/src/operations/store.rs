@@ -6,7 +6,7 @@ use muster_api::Permission;
 use muster_app::paths::Paths;
 use muster_client::operation::{Answer, Operation, OperationError, OperationEvent, OperationState};
 use muster_cluster::context::Context;
-use muster_cluster::state::backend;
+use muster_cluster::store::backend;
 use muster_sql::{HeldLease, Server};
 use muster_store::{Documents, Durability, StoreError, Write};
 use muster_sys::process::{boot_id, is_alive, pid_namespace, start_ticks};

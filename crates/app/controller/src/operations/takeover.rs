@@ -11,8 +11,8 @@ use muster_app::error::Failure;
 use muster_client::operation::{EventKind, OperationEvent, OperationState};
 use muster_client::request::{AnyRequest, Confirm, Options};
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::state::{outdated, rollback};
+use muster_cluster::store::controller_dir::HOLDER;
 use muster_server::{Caller, Controller};
 use serde::{Deserialize, Serialize};
 

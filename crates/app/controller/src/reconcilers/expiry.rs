@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
-use muster_cluster::expiry::process;
+use muster_cluster::store::reaper;
 use muster_server::Next;
 use muster_store::ClusterRecord;
 
@@ -36,7 +36,7 @@ impl ClusterReconciler for Expiry {
     }
 
     async fn pass(&self, _cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
-        process::ensure(&self.paths)?;
+        reaper::ensure(&self.paths)?;
         Ok(Next::Again)
     }
 }

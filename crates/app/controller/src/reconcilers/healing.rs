@@ -7,11 +7,10 @@ use async_trait::async_trait;
 use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::HOLDER;
-use muster_cluster::hosts::away;
-use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::open::{EngineOptions, Opened, away};
 use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
+use muster_cluster::store::controller_dir::HOLDER;
 use muster_engine::compile::Compiled;
 use muster_engine::{
     ClusterHealth, Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, Overrides, holds_data,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_api::{Condition, Event};
 use muster_app::error::Failure;
-use muster_cluster::health::record::Recorder;
+use muster_cluster::state::health_record::Recorder;
 use muster_engine::certificates::SANDBOX_COPY;
 use muster_server::Next;
 use muster_types::{ClusterName, Timestamp};

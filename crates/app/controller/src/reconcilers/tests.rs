@@ -5,8 +5,8 @@ use std::convert::Infallible;
 
 use axum::routing::get;
 use muster_app::exit::ExitStatus;
-use muster_cluster::open::holder;
-use muster_cluster::registry::Registry;
+use muster_cluster::context::registry::Registry;
+use muster_cluster::store::holder::holder;
 use muster_console::output::{Format, Printer};
 use muster_server::{Listening, Operators};
 use muster_store::Store as _;

@@ -2,10 +2,12 @@
 
 use muster_api::access::Credentials;
 use muster_app::error::Failure;
-use muster_cluster::agents::rotation::holders::Holder;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::installation::Installation;
-use muster_cluster::controller_dir::{ControllerDir, logins, operators, restart};
+use muster_cluster::controller::installation::Installation;
+use muster_cluster::controller::{logins, restart};
+use muster_cluster::rotation::holders::Holder;
+use muster_cluster::state::operators;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_pki::Secrets;
 
 use super::of_cluster::ClusterAccess;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::access::{AccountState, Credentials, FoundKey};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::own_key;
+use muster_cluster::controller::own_key;
 use muster_pki::named::ssh_fingerprint;
 use muster_types::{NodeName, OneLine};
 

@@ -8,11 +8,10 @@ use muster_api::access::{
 };
 use muster_app::error::Failure;
 use muster_cluster::agents::on_each;
-use muster_cluster::agents::rotation::holders::{self, Holder};
 use muster_cluster::context::Context;
-use muster_cluster::file::saved_files;
-use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::open::{EngineOptions, Opened, cluster_file};
 use muster_cluster::resources::{learning, people};
+use muster_cluster::rotation::holders::{self, Holder};
 use muster_engine::compile::Compiled;
 use muster_engine::endings;
 use muster_store::{ClusterRecord, NodeRecord};
@@ -42,7 +41,7 @@ impl ClusterAccess {
         let opened = context.open(Some(record.name.as_str())).await?;
         opened.authority()?;
         learning::learn_endings(&opened, |_| true, context).await?;
-        let (file, records) = (saved_files::look(record, context).await, opened.nodes().await?);
+        let (file, records) = (cluster_file::look_at_saved(record, context).await, opened.nodes().await?);
         let endings = endings::read(&context.pki(&record.name))?;
         let holders = holders::list(&opened).await?;
         let (found, listed, silent, profiles, sessions) = Default::default();

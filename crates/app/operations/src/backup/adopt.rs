@@ -6,8 +6,7 @@ use muster_app::error::Failure;
 use muster_cluster::adoption::{self, Adoption};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::{ReadOptions, source};
-use muster_cluster::open::Opened;
-use muster_cluster::state::orphans;
+use muster_cluster::open::{Opened, orphans};
 use muster_engine::compile::Compiled;
 use muster_types::ClusterName;
 

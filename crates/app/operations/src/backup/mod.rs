@@ -12,10 +12,10 @@ use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::adoption;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
-use muster_cluster::state;
-use muster_cluster::state::backup::{self, Written};
-use muster_cluster::state::restore::{Queue, Restored};
+use muster_cluster::restore::{self, Queue, Restored};
+use muster_cluster::state::{self, backup};
+use muster_cluster::store::backup_file::Written;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_engine::CLUSTER_TAG;
 use muster_sql::Key;
 use muster_storage::Transfers;
@@ -108,8 +108,7 @@ pub async fn restore(
 ) -> Result<RestoreResult, Failure> {
     let operators = ControllerDir::of(&context.paths).operators();
     let before = operators.all().unwrap_or_default();
-    let Restored { clusters: chosen, queue, authorities } =
-        state::restore::restore(file, key, only, cas, context).await?;
+    let Restored { clusters: chosen, queue, authorities } = restore::restore(file, key, only, cas, context).await?;
     match queue {
         Queue::Restored => context.reporter.detail(
             "Tasks and schedules restored. Tasks that were unfinished at the backup run when `muster serve` starts.",
@@ -163,7 +162,11 @@ async fn take_over(record: &ClusterRecord, context: &Context) -> Result<Restored
             context.reporter.hint(&format!("when they can be reached, run `muster state adopt {name}`"));
         }
         if let Some(term) = context.store()?.cluster(name).await?.and_then(|now| now.term) {
-            context.reporter.notice(&muster_cluster::expiry::text::sentence(name.as_str(), term.ends_at, term.idle_ms));
+            context.reporter.notice(&muster_cluster::resources::expiry::text::sentence(
+                name.as_str(),
+                term.ends_at,
+                term.idle_ms,
+            ));
         } else if record.term.is_some() && problem.is_some() {
             context
                 .reporter

@@ -4,7 +4,7 @@ use muster_api::Condition;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::installation::Installation;
+use muster_cluster::controller::installation::Installation;
 use muster_cluster::state::backup_log::BackupLog;
 use muster_cluster::state::controllers::{Controllers, Member};
 use muster_store::StoreError;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::backup_key::is_exposed;
+use muster_cluster::controller::backup_key::is_exposed;
 use muster_cluster::state::backup;
 use muster_cluster::state::backup_log::BackupLog;
 use muster_cluster::state::backup_log::keys::BackupKeys;
+use muster_cluster::store::backup_file;
 use muster_sql::Key;
 use muster_storage::{ErrorKind, Kind, StoragePath, store_output};
 use muster_types::Timestamp;
@@ -117,7 +118,7 @@ impl Schedule {
 
     fn write(&self, name: &str, runtime: &Handle, context: &Context) -> Result<(), Failure> {
         backup::remove_unfinished(context);
-        let folder = tempfile::Builder::new().prefix(backup::TEMPORARY).tempdir_in(&context.paths.state)?;
+        let folder = tempfile::Builder::new().prefix(backup_file::TEMPORARY).tempdir_in(&context.paths.state)?;
         let (file, journals, target) =
             (folder.path().join(name), folder.path().join("journals"), self.target.join(name));
         backup::write(&file, Some(&self.key), context)?;

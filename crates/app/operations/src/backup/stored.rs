@@ -6,7 +6,7 @@ use futures_util::TryStreamExt as _;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::state::restore::contents::{self, BackupContents};
+use muster_cluster::restore::contents::{self, BackupContents};
 use muster_sql::Key;
 use muster_storage::{Entry, Kind, StorageError, StoragePath};
 use muster_types::Timestamp;

@@ -16,12 +16,12 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::expiry::{process, remove_expired};
-use muster_cluster::file::ClusterFile;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::open::EngineOptions;
-use muster_cluster::run::{Consent, FileGoal, Goal, Progress, RemovalGoal, approve, carry_out, execute, plan};
-use muster_cluster::{lease, remove};
+use muster_cluster::open::{ClusterFile, EngineOptions};
+use muster_cluster::resources::expiry::pending;
+use muster_cluster::run::{Consent, FileGoal, Goal, Progress, RemovalGoal, approve, carry_out, execute, plan, remove};
+use muster_cluster::state::lease;
+use muster_cluster::store::reaper;
 use muster_engine::compile::Compiled;
 use muster_engine::{Exit, Outcome};
 use muster_spec::DEFAULT_PROVIDER;
@@ -171,7 +171,7 @@ async fn build(
 
     let goal = Goal::Apply(FileGoal { expires: Some(expires), ..FileGoal::whole(cluster) });
     let result = carry_out(&mut ready, goal, &Consent::yes(), token, context).await;
-    process::call(&context.paths)?;
+    reaper::call(&context.paths)?;
     ready.engine.release().await?;
     Ok(result?.outcome)
 }
@@ -212,7 +212,7 @@ async fn clean(name: &ClusterName, context: &Context) -> Result<(), Failure> {
     let approved = approve(proposal, &Consent::yes())?;
     let outcome = execute(&mut ready, approved, Progress::Hidden, CancellationToken::new()).await?.outcome;
 
-    remove_expired::settle(context).await?;
+    pending::settle(context).await?;
     if outcome.exit == Exit::Done {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! Sends signed events to nodes.
 
 use muster_app::error::Failure;
-use muster_cluster::gossip::{GossipClient, Targets, What};
+use muster_cluster::agents::gossip::{GossipClient, Targets, What};
 
 /// Returns the members that the node set has selected.
 pub async fn send(peers: &GossipClient, what: What, nodes: &str) -> Result<Targets, Failure> {

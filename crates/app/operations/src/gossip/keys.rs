@@ -3,7 +3,7 @@
 use muster_api::{KeysReply, KeysRequest};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::gossip::GossipClient;
+use muster_cluster::agents::gossip::GossipClient;
 use muster_pki::{Authority, token_hash};
 use muster_types::Redacted;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster_api::{Answer, QueryEvent};
 use muster_app::error::Failure;
-use muster_cluster::gossip::{GossipClient, Targets, What};
+use muster_cluster::agents::gossip::{GossipClient, Targets, What};
 use muster_types::{NodeName, natural_order};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::gossip::GossipClient;
+use muster_cluster::agents::gossip::GossipClient;
 use muster_types::{NodeName, natural_order};
 
 /// Returns the name of `to`, or of each other member, with its time in milliseconds, in natural order.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use muster_api::TagsRequest;
 use muster_app::error::Failure;
+use muster_cluster::agents::gossip::{GossipClient, Targets};
 use muster_cluster::context::Context;
-use muster_cluster::gossip::{GossipClient, Targets};
 use muster_types::NodeName;
 
 /// Returns each selected member with its tags afterwards. An empty request only reads them.

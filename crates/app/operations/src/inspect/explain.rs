@@ -3,11 +3,9 @@
 use muster_api::{Condition, Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::own_key;
-use muster_cluster::file::saved_files;
+use muster_cluster::controller::own_key;
 use muster_cluster::health::{self, Checks};
-use muster_cluster::hosts::away;
-use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::open::{EngineOptions, Opened, away, cluster_file};
 use muster_cluster::select::wrong;
 use muster_engine::{DesiredState, Explanation};
 use muster_types::{ClusterName, NodeName, split_cluster};
@@ -36,7 +34,7 @@ pub async fn explain(subject: &str, context: &Context) -> Result<Explained, Fail
     let record = opened.store.cluster(&opened.name).await?;
     let host = opened.host_names().await?.remove(&name);
     let file = match record {
-        Some(record) => saved_files::look(&record, context).await,
+        Some(record) => cluster_file::look_at_saved(&record, context).await,
         None => None,
     };
     // Elsewhere, `status` does this.

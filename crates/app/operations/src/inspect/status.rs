@@ -6,7 +6,7 @@ use muster_api::{Condition, StatusDocument};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::own_key;
+use muster_cluster::controller::own_key;
 use muster_cluster::health::{self, Checks};
 use muster_types::{NodeName, Phase};
 

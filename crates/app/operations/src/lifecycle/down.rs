@@ -10,10 +10,10 @@ use muster_app::question::{Question, QuestionKind};
 use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
-use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::remove::{forget, give_up, require_no_backups};
+use muster_cluster::open::{EngineOptions, Opened, lost_keys, orphans};
+use muster_cluster::resources::expiry::pending;
+use muster_cluster::run::remove::{forget, give_up, require_no_backups};
 use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
-use muster_cluster::state::{lost_keys, orphans};
 use muster_engine::{Exit, Outcome, holds_data};
 use muster_plan::Plan;
 use muster_provider::{Machine, Tags};
@@ -109,7 +109,7 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     };
     if is_done {
         outcome.leftovers.append(&mut remains);
-        remove_expired::settle(context).await?;
+        pending::settle(context).await?;
     }
     let status = interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code()));
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
@@ -224,7 +224,7 @@ async fn remove_local_state(
     });
     outcome.leftovers = give_up(name, context).await?;
     outcome.exit = Exit::Done;
-    remove_expired::settle(context).await?;
+    pending::settle(context).await?;
     Ok(outcome)
 }
 

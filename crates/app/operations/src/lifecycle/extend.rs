@@ -2,10 +2,11 @@
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::expiry::{process, remove_expired};
-use muster_cluster::lease;
 use muster_cluster::open::EngineOptions;
+use muster_cluster::resources::expiry::pending;
 use muster_cluster::run::DirectGoal;
+use muster_cluster::state::lease;
+use muster_cluster::store::reaper;
 use muster_engine::ExpiryChange;
 use muster_store::ClusterRecord;
 
@@ -21,9 +22,9 @@ pub async fn extend(cluster: Option<&str>, how: ExpiryChange, context: &Context)
         return Err(context.unknown_cluster(opened.store.as_ref(), &opened.name).await?);
     };
     if record.term.is_some() {
-        process::call(&context.paths)?;
+        reaper::call(&context.paths)?;
     } else {
-        remove_expired::settle(context).await?;
+        pending::settle(context).await?;
     }
     Ok(record)
 }

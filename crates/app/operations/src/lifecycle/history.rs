@@ -5,9 +5,9 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::outcome::VersionResult;
 use muster_cluster::context::Context;
-use muster_cluster::file;
-use muster_cluster::state::versions::differences::{self, FileDifference};
-use muster_cluster::state::versions::{History, Version};
+use muster_cluster::open::cluster_file;
+use muster_cluster::versions::differences::{self, FileDifference};
+use muster_cluster::versions::{History, Version};
 use muster_engine::Redactor;
 use muster_pki::Secrets;
 use muster_types::{ClusterName, NodeName, Timestamp};
@@ -71,7 +71,7 @@ documents! {
 
 /// Reads only the store.
 pub async fn history(diff: Option<DiffRequest>, context: &Context) -> Result<VersionList, Failure> {
-    let record = file::selected_record(context).await?;
+    let record = cluster_file::selected_record(context).await?;
     let history = History::read(&record, context)?;
     let index = &history.index;
 

@@ -7,13 +7,12 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::open::{ClusterFile, EngineOptions, cluster_file};
 use muster_cluster::run::plan_file::{self, Place, PlanFile};
-use muster_cluster::run::services::{Preview, ServicePlan};
 use muster_cluster::run::{FileGoal, FilePlan};
-use muster_cluster::state::versions::Undone;
+use muster_cluster::services::{Preview, ServicePlan};
+use muster_cluster::versions::Undone;
 use muster_engine::FileChange;
 use muster_engine::compile::Compiled;
 use muster_plan::{Consent, Plan};
@@ -74,9 +73,9 @@ pub async fn plan(
     let source = &request.source;
     request.output.map(plan_file::check_name).transpose()?;
     let compiled = if source.is_saved {
-        file::compile_saved(context).await?
+        cluster_file::compile_saved(context).await?
     } else {
-        file::compile(context, source.file, &source.reading).await?
+        cluster_file::compile(context, source.file, &source.reading).await?
     };
     Box::pin(plan_compiled(compiled, request, show, context)).await
 }

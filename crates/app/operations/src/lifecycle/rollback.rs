@@ -5,9 +5,9 @@ use muster_app::exit::ExitStatus;
 use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::file::{self, ClusterFile};
+use muster_cluster::open::{ClusterFile, cluster_file};
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
-use muster_cluster::state::versions::{History, retained};
+use muster_cluster::versions::{History, retained};
 use muster_engine::Extent;
 use muster_engine::compile::{Compiled, Retained};
 use muster_plan::Batch;
@@ -57,7 +57,7 @@ pub async fn preview(
 }
 
 async fn compile(number: Option<u64>, context: &Context) -> Result<Compiled, Failure> {
-    let record = file::selected_record(context).await?;
+    let record = cluster_file::selected_record(context).await?;
     let history = History::read(&record, context)?;
     let version = match number {
         Some(number) => history.version(number)?,

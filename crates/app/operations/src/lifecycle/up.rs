@@ -7,9 +7,8 @@ use muster_app::outcome::RunEnd;
 use muster_app::report::Report;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
-use muster_cluster::open::Opened;
+use muster_cluster::open::{ClusterFile, Opened, cluster_file};
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
 use muster_cluster::run::plan_file::PlanFile;
 use muster_cluster::select::{Groups, choose_records, excluded_by};
@@ -77,9 +76,9 @@ async fn run_once(
 ) -> Result<(ClusterFile, Option<RunEnd>), Failure> {
     let saved_plan = source.saved_plan(context)?;
     let mut compiled = match &saved_plan {
-        Some(plan) => file::compile(context, Some(plan.file()), &plan.reading()).await?,
-        None if source.is_saved => file::compile_saved(context).await?,
-        None => file::compile(context, source.file, &source.reading).await?,
+        Some(plan) => cluster_file::compile(context, Some(plan.file()), &plan.reading()).await?,
+        None if source.is_saved => cluster_file::compile_saved(context).await?,
+        None => cluster_file::compile(context, source.file, &source.reading).await?,
     };
     let opened = if source.is_saved {
         context.with_saved_secrets().reopen(&mut compiled).await?

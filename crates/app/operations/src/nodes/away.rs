@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::hosts::away;
+use muster_cluster::open::away;
 use muster_cluster::select::select;
 use muster_types::NodeName;
 use schemars::JsonSchema;

@@ -14,9 +14,8 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
-use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::open::{ClusterFile, EngineOptions, cluster_file};
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
 use muster_cluster::run::node_operations::{OperationRequest, operate};
 use muster_cluster::run::scale::{RemovalOrder, Wanted};
@@ -63,8 +62,8 @@ impl Selection<'_> {
 
         let name = cluster.as_ref().map(ClusterName::as_str);
         let cluster = match extent {
-            Extent::Nodes => file::open_applied(context, name, self.file).await?,
-            Extent::Edits | Extent::Everything => file::open(context, name, self.file).await?,
+            Extent::Nodes => cluster_file::open_applied(context, name, self.file).await?,
+            Extent::Edits | Extent::Everything => cluster_file::open(context, name, self.file).await?,
         };
         let nodes = choose_records(expression, groups, &cluster.opened).await?;
         Ok((cluster, nodes))

@@ -2,9 +2,9 @@
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::file;
-use muster_cluster::run::services::ServiceClient;
+use muster_cluster::open::cluster_file;
 use muster_cluster::select::{Groups, choose_records, wrong};
+use muster_cluster::services::ServiceClient;
 use muster_failover::Definition;
 use muster_types::NodeSet;
 
@@ -30,7 +30,7 @@ pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceL
 
     match change {
         ServiceChange::Add { name, definition } => {
-            let compiled = file::compile_saved(context).await?;
+            let compiled = cluster_file::compile_saved(context).await?;
             Box::pin(client.add(&compiled, &name, *definition)).await?;
         }
         ServiceChange::Move { name, node } => {
@@ -56,7 +56,7 @@ pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceL
                 lost.push(opened.node_called(name).await?);
             }
             client.confirmed_off = lost.into_iter().collect();
-            let compiled = file::compile_saved(context).await?;
+            let compiled = cluster_file::compile_saved(context).await?;
             Box::pin(client.refresh(&compiled)).await?;
         }
     }

@@ -9,12 +9,12 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::open::{EngineOptions, cluster_file};
 use muster_cluster::resources::services::conditions as health;
-use muster_cluster::run::services::{FailoverTime, ServiceClient};
 use muster_cluster::run::{self, Consent, FenceGoal, Goal, Initiator, Progress};
 use muster_cluster::select::{Groups, choose_records};
-use muster_cluster::{file, lease};
+use muster_cluster::services::{FailoverTime, ServiceClient};
+use muster_cluster::state::lease;
 use muster_engine::Drain;
 use muster_failover::{LOG_MARK, base_name};
 use schemars::JsonSchema;
@@ -149,7 +149,7 @@ fn fence_of(line: &str) -> Option<u64> {
 
 /// Powers nodes off, so that their services can start elsewhere.
 async fn power_off(nodes: &str, context: &Context) -> Result<(), Failure> {
-    let cluster = &file::open_applied(context, None, None).await?;
+    let cluster = &cluster_file::open_applied(context, None, None).await?;
     let opened = &cluster.opened;
     let nodes = &choose_records(nodes, Groups::Marked, opened).await?.into_iter().map(|node| node.name).collect();
     let mut ready = opened.engine("service fence", EngineOptions { drain: Drain::Skip, ..EngineOptions::default() })?;

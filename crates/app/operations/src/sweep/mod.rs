@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::lease;
-use muster_cluster::open::{EngineOptions, holder};
+use muster_cluster::open::EngineOptions;
 use muster_cluster::run::{Consent, DirectGoal, DirectProposal, Permit};
-use muster_cluster::state::home;
+use muster_cluster::state::{home, lease};
+use muster_cluster::store::holder::holder;
 use muster_engine::CLUSTER_TAG;
 use muster_pki::Secrets;
 use muster_provider::{Credentials, Machine, OpenContext, Provider, Scope, Tags};
@@ -188,7 +188,7 @@ async fn on_this_machine(context: &Context, store: &dyn Store) -> Result<Vec<Str
             }
         }
     }
-    for name in muster_cluster::state::orphans::names(context).await? {
+    for name in muster_cluster::open::orphans::names(context).await? {
         let changed = fs_err::metadata(context.paths.cluster(&name)).and_then(|folder| folder.modified());
         let is_fresh = changed.is_ok_and(|at| SystemTime::now().duration_since(at).is_ok_and(|age| age < FRESH));
         if !is_fresh && home::elsewhere(&name, context)?.is_none() {

@@ -2,7 +2,7 @@
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::state::backend;
+use muster_cluster::store::backend;
 use muster_provider::{Finding, Verdict};
 use muster_stdx::chain;
 use schemars::JsonSchema;

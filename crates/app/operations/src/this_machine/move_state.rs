@@ -4,9 +4,9 @@ use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::state::backend::{Configured, SQLITE};
 use muster_cluster::state::relocation::{self, Moved};
 use muster_cluster::state::rollback;
+use muster_cluster::store::backend::{Configured, SQLITE};
 use muster_sql::Settings;
 use muster_store::StoreError;
 use muster_types::Redacted;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::ControllerDir;
-use muster_cluster::controller_dir::installation::Installation;
+use muster_cluster::controller::installation::Installation;
+use muster_cluster::store::controller_dir::ControllerDir;
 use muster_engine::compile::Compiled;
 use muster_store::{ClusterRecord, NodeRecord};
 use muster_types::upgrade::compare;

@@ -8,8 +8,8 @@ use muster_app::document::{Document, VERSION as DOCUMENT_VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
-use muster_cluster::migrations::preview::ConvertedCopy;
-use muster_cluster::state::versions::History;
+use muster_cluster::store::migrations::preview::ConvertedCopy;
+use muster_cluster::versions::History;
 use muster_store::ClusterRecord;
 use muster_types::upgrade::{compare, is_older};
 use muster_types::{ClusterName, NodeName, fold};
@@ -66,8 +66,11 @@ pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<Upgrade
     }
 
     let store = context.store()?;
-    let records =
-        if is_named { vec![muster_cluster::file::record(context, cluster).await?] } else { store.clusters().await? };
+    let records = if is_named {
+        vec![muster_cluster::open::cluster_file::record(context, cluster).await?]
+    } else {
+        store.clusters().await?
+    };
     for record in records {
         let found = async { status(&context.open(Some(record.name.as_str())).await?).await };
         let found = Box::pin(found).await.map_err(|failure| failure.message());

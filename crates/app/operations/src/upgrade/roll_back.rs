@@ -2,10 +2,10 @@
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::{DirectGoal, Permit};
 use muster_cluster::select::select;
+use muster_cluster::state::lease;
 use muster_store::NodeRecord;
 use muster_types::NodeName;
 

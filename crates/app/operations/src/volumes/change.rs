@@ -5,9 +5,9 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::question::{Question, QuestionKind};
 use muster_cluster::context::Context;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::open::{self, EngineOptions, cluster_file};
 use muster_cluster::run::{Consent, DirectGoal, Permit};
-use muster_cluster::{file, lease};
+use muster_cluster::state::lease;
 use muster_engine::{VolumeError, VolumeNode, volumes_of};
 use muster_stdx::chain;
 use muster_store::NodeRecord;
@@ -59,7 +59,7 @@ struct Clients<'a> {
 /// Reports the steps, asks if they risk data, and carries them out. `None` if the user has declined.
 pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option<VolumeList>, Failure> {
     let (change, name, verb) = (&request.change, request.name.as_str(), request.change.verb());
-    let file::ClusterFile { compiled, mut opened } = file::open(context, None, None).await?;
+    let open::ClusterFile { compiled, mut opened } = cluster_file::open(context, None, None).await?;
     let named = node_called(request.node.as_deref(), &opened).await?;
     let allowed = node_called(change.allow_destroy(), &opened).await?.and_then(|node| node.parse::<NodeName>().ok());
     let options = EngineOptions::allowing_destroy(allowed.clone());

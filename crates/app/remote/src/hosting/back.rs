@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::handover::{self, Selection, Unreached};
-use muster_cluster::controller_dir::orders::{self, CARGO, Contents, Order};
+use muster_cluster::handover::orders::{self, CARGO, Contents, Order};
+use muster_cluster::handover::{self, Selection, Unreached};
 use muster_cluster::state::relocation;
 use muster_types::{ClusterName, Timestamp};
 

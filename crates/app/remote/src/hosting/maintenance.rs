@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::restart::{HostRestart, RestartResult};
+use muster_cluster::controller::restart::{HostRestart, RestartResult};
 use muster_stdx::Backoff;
 use muster_transport::ControllerClient;
 use muster_types::NodeName;

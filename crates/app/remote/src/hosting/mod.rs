@@ -15,7 +15,7 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::controller_dir::handover::Unreached;
+use muster_cluster::handover::Unreached;
 use muster_types::ClusterName;
 
 pub use back::from_host;

@@ -1,7 +1,7 @@
 //! Says what a move will do. Pure.
 
-use muster_cluster::controller_dir::installation::PROGRAM;
-use muster_cluster::controller_dir::orders::Contents;
+use muster_cluster::controller::installation::PROGRAM;
+use muster_cluster::handover::orders::Contents;
 use muster_types::{ClusterName, fold_names};
 
 use super::backups::SFTP;

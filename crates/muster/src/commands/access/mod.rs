@@ -5,7 +5,7 @@ pub(super) mod terms;
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::{ExitStatus, HasStatus as _};
-use muster_cluster::audit;
+use muster_cluster::state::audit;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_operations::access::overview;

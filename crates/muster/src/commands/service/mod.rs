@@ -7,8 +7,8 @@ mod show;
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::audit::AuditedCommand;
 use muster_cluster::context::Context;
+use muster_cluster::state::audit::AuditedCommand;
 use muster_console::context::CommandContext;
 use muster_operations::services::{self, ServiceChange, ServiceList};
 

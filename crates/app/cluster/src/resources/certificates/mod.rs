@@ -5,34 +5,35 @@ mod plan;
 pub mod renewal;
 
 use async_trait::async_trait;
-use muster_api::{Condition, HealthState, StatusDocument};
+use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_types::{ResourceKind, Timestamp};
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::health::deadlines;
+use crate::open::ClusterFile;
+use crate::resources::deadlines;
 use plan::{CertificateObservation, CertificatePlan};
 
 pub(super) struct Certificates;
 
 #[async_trait]
-impl Resource for Certificates {
-    type Seen<'a> = Option<CertificateObservation>;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Certificates {
+    type Seen = Option<CertificateObservation>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         CertificateObservation::new(inputs).await
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, .. } = *inputs;
         let Some(seen) = seen else { return Ok(ResourcePlan::default()) };
         let plan = CertificatePlan::new(seen, inputs);
         Ok(ResourcePlan::of(plan.changes.clone()).with_orders(Installation { plan, cluster, context }))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let names = inputs.opened.certificates.all().map_err(Failure::from).map(|nodes| {
             nodes.into_values().flat_map(|node| node.definitions).map(|definition| definition.name).collect()
         });
@@ -40,8 +41,8 @@ impl Resource for Certificates {
         ResourcePlan::removing(ResourceKind::Certificate, names, "it is revoked")
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        let HealthInputs { opened, context, .. } = inputs;
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
+        let HealthInputs { opened, context, status, .. } = inputs;
         let of_named_cas = conditions::conditions(status, opened).await;
         status.conditions.extend(of_named_cas);
 

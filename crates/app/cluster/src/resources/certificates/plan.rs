@@ -15,8 +15,7 @@ use muster_types::{NodeName, Phase, ResourceKind, fold};
 
 use super::renewal::{AT_ONCE, is_settled, problems, update};
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::open::Opened;
+use crate::open::{ClusterFile, Opened};
 use crate::resources::resource::{Execution, PlanInputs};
 
 pub(super) struct CertificatePlan {

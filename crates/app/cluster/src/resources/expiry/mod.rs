@@ -1,32 +1,36 @@
 //! Observes whether a cluster will be removed at its expiry. The engine plans and records that time.
 
-use async_trait::async_trait;
-use muster_api::StatusDocument;
-use muster_app::error::Failure;
+pub mod check;
+pub mod pending;
+pub mod text;
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
-use crate::health::deadlines;
+use async_trait::async_trait;
+use muster_app::error::Failure;
+use muster_engine::Resource;
+
+use super::resource::{AroundNodes, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
+use crate::resources::deadlines;
 
 pub(super) struct Expiry;
 
 #[async_trait]
-impl Resource for Expiry {
-    type Seen<'a> = ();
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Expiry {
+    type Seen = ();
 
-    async fn observe<'a>(&self, _: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, _: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         Ok(())
     }
 
-    fn plan<'a>(&self, _: &PlanInputs<'a, '_>, (): Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, _: &'p PlanInputs<'a, 'p>, (): Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         Ok(ResourcePlan::default())
     }
 
-    fn plan_removal<'a>(&self, _: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, _: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         ResourcePlan::default()
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        status.conditions.extend(deadlines::of_expiry(inputs.cluster, status.used_at, inputs.context));
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
+        inputs.status.conditions.extend(deadlines::of_expiry(inputs.cluster, inputs.status.used_at, inputs.context));
         Ok(())
     }
 }

@@ -3,35 +3,35 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_engine::compile::Compiled;
 use muster_types::ResourceKind;
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::hosts::recognition::HostObservation;
 use crate::hosts::{Hosts, recognition};
 
 pub(super) struct ExistingHosts;
 
 #[async_trait]
-impl Resource for ExistingHosts {
-    type Seen<'a> = HostObservation;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for ExistingHosts {
+    type Seen = HostObservation;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         if inputs.hosts.is_none() || !inputs.applies_edits() {
             return Ok(HostObservation::default());
         }
         recognition::observe(inputs.cluster, inputs.nodes).await
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let Some(hosts) = inputs.hosts.clone() else { return Ok(ResourcePlan::default()) };
         let changes = recognition::changes(seen, &inputs.cluster.compiled, inputs.nodes)?;
         Ok(ResourcePlan::of(changes).with_orders(Spares { hosts, compiled: &inputs.cluster.compiled }))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let RemovalInputs { opened, context, keeps_files, is_unattended, .. } = *inputs;
         let Some(hosts) = opened.hosts(context) else { return ResourcePlan::default() };
         let reason = if keeps_files {
@@ -46,7 +46,7 @@ impl Resource for ExistingHosts {
         })
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>, _: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, _: HealthInputs<'p>) -> Result<(), Failure> {
         // The condition of a node includes the problems of its host.
         Ok(())
     }

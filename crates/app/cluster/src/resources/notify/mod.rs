@@ -3,15 +3,15 @@
 pub mod stored;
 
 use async_trait::async_trait;
-use muster_api::{Condition, HealthState, StatusDocument};
+use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
-use muster_engine::Extent;
 use muster_engine::notify::Notify;
+use muster_engine::{Extent, Resource};
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_store::Documents;
 use muster_types::ResourceKind;
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use super::schedules::has_controller;
 use crate::context::Context;
 use stored::{Setting, Settings};
@@ -21,14 +21,14 @@ const START_CONTROLLER: &str = "put one on a host with `muster state move ssh://
 pub(super) struct Notifications;
 
 #[async_trait]
-impl Resource for Notifications {
-    type Seen<'a> = Notify;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Notifications {
+    type Seen = Notify;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         Ok(stored::section(&inputs.context.documents_of(&inputs.cluster.opened.name))?)
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, former: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, former: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
@@ -42,13 +42,13 @@ impl Resource for Notifications {
         Ok(ResourcePlan::of(changes).with_orders(Storing { documents, former, new }))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         // The entry for the saved file covers settings that cannot be read.
         let applied = stored::settings(&inputs.context.documents_of(&inputs.opened.name)).unwrap_or_default();
         ResourcePlan::of(changes(&applied, &Settings::new()))
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
         let documents = inputs.context.documents_of(&inputs.opened.name);
         let settings = stored::settings(&documents)?;
         if settings.is_empty() {
@@ -57,7 +57,7 @@ impl Resource for Notifications {
         let failures = stored::failures(&documents)?;
         let is_served = has_controller(inputs.context);
         for (name, setting) in &settings {
-            status.conditions.push(condition(name, setting, failures.get(name).map(String::as_str), is_served));
+            inputs.status.conditions.push(condition(name, setting, failures.get(name).map(String::as_str), is_served));
         }
         Ok(())
     }

@@ -4,28 +4,27 @@ mod conditions;
 mod revert;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
-use muster_engine::GROUP_TAG;
 use muster_engine::compile::Compiled;
+use muster_engine::{GROUP_TAG, Resource};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_provider::Publication;
 use muster_types::ResourceKind;
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{AroundNodes, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
 
 pub(super) struct Ports;
 
 #[async_trait]
-impl Resource for Ports {
-    type Seen<'a> = Vec<Publication>;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Ports {
+    type Seen = Vec<Publication>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         // Each run opens the ports of the applied file again, which needs no entry.
         Ok(inputs.applied.map(Compiled::publications).unwrap_or_default())
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, old: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, old: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
@@ -34,18 +33,21 @@ impl Resource for Ports {
         Ok(plan.with_orders(revert::Revert { old, cluster, context }))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let ports = inputs.applied.into_iter().flat_map(Compiled::publications).map(|port| port.port.to_string());
         ResourcePlan::removing(ResourceKind::Port, Ok(ports.collect()), "it is no longer forwarded")
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
         let Some(wanted) = inputs.applied.map(Compiled::publications) else { return Ok(()) };
         let open = conditions::open_ports(&inputs.opened.providers).await;
-        status.conditions.extend(wanted.iter().map(|port| conditions::of_port(port, &open, &status.nodes)));
+        inputs
+            .status
+            .conditions
+            .extend(wanted.iter().map(|port| conditions::of_port(port, &open, &inputs.status.nodes)));
 
         for &port in open.iter().flatten().filter(|port| wanted.iter().all(|wanted| wanted.port != **port)) {
-            status.conditions.push(conditions::of_unwanted_port(port));
+            inputs.status.conditions.push(conditions::of_unwanted_port(port));
         }
         Ok(())
     }

@@ -6,9 +6,10 @@ use muster_engine::Engine;
 use muster_provider::Publication;
 
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
+use crate::file::saved_files;
+use crate::open::ClusterFile;
 use crate::resources::resource::{Execution, Orders, Stage};
-use crate::state::versions::History;
+use crate::versions::History;
 
 pub(super) struct Revert<'a> {
     /// The published ports before the run.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use muster_api::{Condition, HealthState, StatusDocument};
+use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_engine::compile::Compiled;
 use muster_engine::schedules::Schedules;
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
@@ -12,10 +13,10 @@ use muster_queue_sql::{LastTask, ScheduleEntry, stored_schedules};
 use muster_task::{ScheduleRequest, TaskState};
 use muster_types::{ClusterName, ResourceKind, Timestamp};
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::context::Context;
-use crate::controller_dir::ControllerDir;
 use crate::state::controllers::Controllers;
+use crate::store::controller_dir::ControllerDir;
 
 const DOCUMENT: &str = "schedules";
 /// A task that has not started after this time gets a warning. It is less than the shortest period of a schedule.
@@ -24,14 +25,14 @@ const START_LIMIT_MS: u64 = 30_000;
 pub(super) struct TaskSchedules;
 
 #[async_trait]
-impl Resource for TaskSchedules {
-    type Seen<'a> = BTreeMap<String, ScheduleRequest>;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for TaskSchedules {
+    type Seen = BTreeMap<String, ScheduleRequest>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         if inputs.applies_edits() { applied(&inputs.cluster.opened.name, inputs.context) } else { Ok(BTreeMap::new()) }
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
@@ -40,13 +41,13 @@ impl Resource for TaskSchedules {
         Ok(ResourcePlan::of(changes(&seen, compiled)).with_orders(Storing { compiled, context, former: seen }))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let names = applied(&inputs.opened.name, inputs.context).map(|schedules| schedules.into_keys().collect());
         ResourcePlan::removing(ResourceKind::Schedule, names, "it submits no further tasks")
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        status.conditions.extend(conditions(&inputs.opened.name, inputs.context));
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
+        inputs.status.conditions.extend(conditions(&inputs.opened.name, inputs.context));
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use muster_types::{ResourceKind, fold_names};
 
 use crate::context::Context;
 use crate::open::Opened;
-use crate::run::services::{ServiceClient, is_idle_copy, stored};
+use crate::services::{ServiceClient, stored};
 
 /// The name of the one condition of the voters.
 const QUORUM: &str = "quorum";
@@ -88,14 +88,17 @@ fn catalog<'a>(client: &'a ServiceClient<'_>) -> Option<&'a Catalog> {
 }
 
 pub fn statuses(client: &ServiceClient<'_>) -> Vec<ServiceStatus> {
-    let (table, services) = (client.table(), catalog(client).into_iter().flat_map(|catalog| &catalog.services));
+    let (table, services) =
+        (client.survey().table(), catalog(client).into_iter().flat_map(|catalog| &catalog.services));
     services.map(|(name, service)| status_of(client, &table, name, service)).collect()
 }
 
 pub fn voters(client: &ServiceClient<'_>) -> Vec<ServiceVoter> {
     let voters = catalog(client).into_iter().flat_map(|catalog| &catalog.voters.members).map(|voter| {
-        let role =
-            client.answer_of(voter).map_or("missing", |answer| if answer.is_leader { "leader" } else { "follower" });
+        let role = client
+            .survey()
+            .answer_of(voter)
+            .map_or("missing", |answer| if answer.is_leader { "leader" } else { "follower" });
         ServiceVoter { node: voter.name.clone(), role: role.to_owned() }
     });
     voters.collect()
@@ -115,13 +118,13 @@ fn status_of(client: &ServiceClient<'_>, table: &Table, name: &str, service: &Se
         (Some(State::Starting), _) => "starting",
         (Some(State::Waiting), _) => "restarting",
         (Some(State::Stopping | State::Killing), _) => "stopping",
-        _ if (stopped_by.is_some() && !is_paused) || catalog.is_some_and(|catalog| is_idle_copy(catalog, name)) => {
+        _ if (stopped_by.is_some() && !is_paused) || catalog.is_some_and(|catalog| catalog.is_idle_copy(name)) => {
             "stopped"
         }
         (None, Some(assignment)) if !client.answers.contains_key(&assignment.node) => "unknown",
         _ => "pending",
     };
-    let vacated = if assignment.is_none() && state == "pending" { client.vacated_nodes() } else { Vec::new() };
+    let vacated = if assignment.is_none() && state == "pending" { client.survey().vacated_nodes() } else { Vec::new() };
     let reason = match assignment {
         _ if is_paused => {
             "a command has stopped it for one of its steps; if that was interrupted, run `muster up`".to_owned()
@@ -210,7 +213,7 @@ pub fn duplicated(client: &ServiceClient<'_>, name: &str) -> Option<Condition> {
 
 fn of_voters(client: &ServiceClient<'_>, catalog: &Catalog) -> Condition {
     let mut problems = problems(client, catalog);
-    let missing = catalog.voters.members.iter().filter(|voter| client.answer_of(voter).is_none());
+    let missing = catalog.voters.members.iter().filter(|voter| client.survey().answer_of(voter).is_none());
     let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
     if !missing.is_empty() {
         let cause = format!("voters are missing: {}", fold_names(missing));

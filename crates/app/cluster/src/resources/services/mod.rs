@@ -1,31 +1,30 @@
-//! Plans, changes and observes services and their voters, through the client in `run::services`.
+//! Plans, changes and observes services and their voters, through the client in `crate::services`.
 
 pub mod conditions;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_plan::Plan;
 use muster_types::ResourceKind;
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::open::Opened;
-use crate::run::services::{self, ServiceObservation, ServicePlan};
+use crate::open::{ClusterFile, Opened};
+use crate::services::{self, ServiceObservation, ServicePlan};
 
 pub(super) struct Services;
 
 #[async_trait]
-impl Resource for Services {
-    type Seen<'a> = Option<ServiceObservation<'a>>;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Services {
+    type Seen = Option<ServiceObservation<'a>>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         let ClusterFile { compiled, opened } = inputs.cluster;
         ServiceObservation::new(opened, compiled, inputs.extent, inputs.context).await
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, extent, nodes, .. } = *inputs;
         let services = seen.map(|seen| ServicePlan::new(seen, &cluster.compiled, nodes, extent)).transpose()?;
         let changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
@@ -33,7 +32,7 @@ impl Resource for Services {
         Ok(ResourcePlan { services, ..ResourcePlan::of(changes) }.with_orders(orders))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let RemovalInputs { opened, context, .. } = *inputs;
         let names = services::stored(&opened.name, context)
             .map(|catalog| catalog.into_iter().flat_map(|catalog| catalog.services.into_keys()).collect());
@@ -41,8 +40,8 @@ impl Resource for Services {
             .with_orders(Stop { opened, context })
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        conditions::add(status, inputs.opened, inputs.context).await;
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
+        conditions::add(inputs.status, inputs.opened, inputs.context).await;
         Ok(())
     }
 }

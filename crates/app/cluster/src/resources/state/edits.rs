@@ -9,7 +9,7 @@ use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_spec::{ClusterSpec, GroupSpec};
 use muster_types::{GroupName, ResourceKind};
 
-use crate::file::ClusterFile;
+use crate::open::ClusterFile;
 
 /// `applied`: `None` for a new cluster.
 pub(super) fn changes(

@@ -3,28 +3,27 @@
 mod edits;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
 use muster_app::error::Failure;
-use muster_engine::Extent;
 use muster_engine::compile::Compiled;
+use muster_engine::{Extent, Resource};
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_types::ResourceKind;
 
-use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use super::resource::{AroundNodes, Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, ResourcePlan, Stage};
 use crate::context::Context;
 use crate::file::secrets;
-use crate::state::versions::History;
-use crate::state::versions::conditions::condition;
 use crate::state::{backlog, backup_log, outdated};
+use crate::versions::History;
+use crate::versions::conditions::condition;
 
 pub(super) struct State;
 
 #[async_trait]
-impl Resource for State {
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for State {
     /// The entries for changed secrets.
-    type Seen<'a> = Vec<ResourceChange>;
+    type Seen = Vec<ResourceChange>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         if !inputs.applies_edits() {
             return Ok(Vec::new());
         }
@@ -37,11 +36,7 @@ impl Resource for State {
         Ok(changed.keys().map(|name| edits::of_secret(name, returning.contains_key(name))).collect())
     }
 
-    fn plan<'a>(
-        &self,
-        inputs: &PlanInputs<'a, '_>,
-        changed_secrets: Self::Seen<'a>,
-    ) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, changed_secrets: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, extent, nodes, applied, .. } = *inputs;
         let compiled = &cluster.compiled;
         let mut changes = Vec::new();
@@ -61,24 +56,24 @@ impl Resource for State {
         Ok(ResourcePlan::of(changes).with_orders(Saving { compiled, extent, context }))
     }
 
-    fn plan_removal<'a>(&self, _: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, _: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let reason = "its saved copy is deleted, with the keys, secrets and records of the cluster";
         ResourcePlan::of(vec![ResourceChange::new(ResourceVerb::Remove, ResourceKind::File, "", reason)])
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
         let pki = inputs.context.pki(&inputs.opened.name);
         if backlog::exists(&pki)? {
-            backlog::add_conditions(&backlog::read(&pki, &inputs.opened.nodes().await?)?, status);
+            backlog::add_conditions(&backlog::read(&pki, &inputs.opened.nodes().await?)?, inputs.status);
         }
-        crate::hosts::away::add_conditions(inputs.opened, status).await?;
+        crate::open::away::add_conditions(inputs.opened, inputs.status).await?;
         let versions = History::read(inputs.cluster, inputs.context)?.index;
         if !versions.is_uniform() {
-            status.conditions.extend(condition(&versions, &inputs.opened.nodes().await?));
+            inputs.status.conditions.extend(condition(&versions, &inputs.opened.nodes().await?));
         }
-        status.conditions.extend(outdated::condition(&pki)?);
+        inputs.status.conditions.extend(outdated::condition(&pki)?);
         let authority = inputs.opened.authority.as_deref();
-        status.conditions.extend(backup_log::condition(inputs.cluster, authority, inputs.context)?);
+        inputs.status.conditions.extend(backup_log::condition(inputs.cluster, authority, inputs.context)?);
         Ok(())
     }
 }

@@ -3,27 +3,28 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use muster_api::{Condition, HealthState, NodeStatus, StatusDocument, WorkerState};
+use muster_api::{Condition, HealthState, NodeStatus, WorkerState};
 use muster_app::error::Failure;
+use muster_engine::Resource;
 use muster_engine::compile::Compiled;
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_spec::WorkerSpec;
 use muster_task::QueueName;
 use muster_types::{Phase, ResourceKind, fold_names};
 
-use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use super::resource::{AroundNodes, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
 
 pub(super) struct Workers;
 
 #[async_trait]
-impl Resource for Workers {
-    type Seen<'a> = BTreeMap<String, WorkerSpec>;
+impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Workers {
+    type Seen = BTreeMap<String, WorkerSpec>;
 
-    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+    async fn observe(&self, inputs: &'p PlanInputs<'a, 'p>) -> Result<Self::Seen, Failure> {
         Ok(inputs.applied.map(by_group).unwrap_or_default())
     }
 
-    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, old: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+    fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, old: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
@@ -45,14 +46,14 @@ impl Resource for Workers {
         Ok(ResourcePlan::of(changes))
     }
 
-    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+    async fn plan_removal(&self, inputs: &'p RemovalInputs<'a, 'p>) -> ResourcePlan<'a> {
         let groups = inputs.applied.map(by_group).unwrap_or_default().into_keys().collect();
         ResourcePlan::removing(ResourceKind::Worker, Ok(groups), "the tasks that run on this group are interrupted")
     }
 
-    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+    async fn conditions(&self, inputs: HealthInputs<'p>) -> Result<(), Failure> {
         let groups = inputs.applied.map(by_group).unwrap_or_default();
-        status.conditions.extend(groups.keys().map(|group| condition(group, &status.nodes)));
+        inputs.status.conditions.extend(groups.keys().map(|group| condition(group, &inputs.status.nodes)));
         Ok(())
     }
 }

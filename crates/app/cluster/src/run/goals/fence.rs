@@ -9,10 +9,10 @@ use muster_types::NodeName;
 
 use super::{Finished, Initiator};
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::run::guards::Findings;
+use crate::guards::Findings;
+use crate::open::ClusterFile;
 use crate::run::runner::Runner;
-use crate::run::services::{ServiceClient, fencing};
+use crate::services::{ServiceClient, fencing};
 
 /// The fencing of named nodes. Its engine must not drain.
 pub struct FenceGoal<'a> {

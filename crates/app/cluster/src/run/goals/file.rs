@@ -19,20 +19,21 @@ use muster_types::NodeName;
 
 use super::{Finished, skipped};
 use crate::context::Context;
-use crate::file::{ClusterFile, objections, origin, saved_files, secrets};
-use crate::hosts;
-use crate::remove::remove_unrecorded_folder;
-use crate::resources;
+use crate::file::{objections, saved_files, secrets};
+use crate::guards::Findings;
+use crate::guards::content::Content;
+use crate::guards::plan_file::Made;
+use crate::open::{ClusterFile, cluster_file};
 use crate::resources::resource::{Execution, PlanInputs, ResourcePlan, Stage};
-use crate::run::content::Content;
-use crate::run::guards::Findings;
-use crate::run::plan_file::Made;
+use crate::run::recording::{FormerPlan, VersionPlan, copied_content};
+use crate::run::remove::remove_unrecorded_folder;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
-use crate::run::services::{self, PlannedWork, ServicePlan};
 use crate::run::{fixed_networks, known_warnings};
-use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
-use crate::state::{backlog, copied_content, outdated, rollback};
+use crate::services::{self, PlannedWork, ServicePlan};
+use crate::state::{author, backlog, outdated, rollback};
+use crate::versions::{History, Undone};
+use crate::{hosts, resources};
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -88,7 +89,7 @@ impl<'a> FileGoal<'a> {
         context: &Context,
     ) -> Prepared {
         let new = &self.cluster.compiled;
-        let former = if prepared.may_roll_out(new) { saved_files::look(record, context).await } else { None };
+        let former = if prepared.may_roll_out(new) { cluster_file::look_at_saved(record, context).await } else { None };
         let former = former.map(Arc::new);
         let restores_access = self.extent == Extent::Everything && (!self.is_saved_file || version.is_rollback());
         engine.plan_rollouts(RolloutFiles { new, former: former.as_ref(), restores_access }, prepared).await
@@ -266,7 +267,7 @@ impl FilePlan<'_> {
                 tracing::warn!(error = failure.message(), "cannot store the content of the current version");
             }
         }
-        Box::pin(runner.engine.begin_run(&prepared, version.number(), origin::author(context))).await?;
+        Box::pin(runner.engine.begin_run(&prepared, version.number(), author::of(context))).await?;
 
         let pki = context.pki(&opened.name);
         let before = opened.store.nodes(&opened.name).await?;

@@ -8,11 +8,10 @@ use muster_types::NodeName;
 
 use super::{Finished, Initiator};
 use crate::context::Context;
-use crate::file::ClusterFile;
-use crate::open::Opened;
-use crate::run::guards::Findings;
+use crate::guards::Findings;
+use crate::open::{ClusterFile, Opened};
 use crate::run::runner::Runner;
-use crate::run::services::{self, Absence, PlannedWork, fencing};
+use crate::services::{self, Absence, PlannedWork, fencing};
 
 /// An operation on named nodes.
 pub struct OperationGoal<'a> {

@@ -6,14 +6,14 @@ use muster_plan::Plan;
 use muster_types::NodeName;
 
 use super::{Finished, Initiator};
-use crate::adoption::unrecorded_hosts;
 use crate::context::Context;
 use crate::file::saved_files;
+use crate::guards::Findings;
+use crate::hosts::unrecorded_hosts;
 use crate::open::Opened;
-use crate::remove::forget;
 use crate::resources;
 use crate::resources::resource::{Execution, RemovalInputs, ResourcePlan, Stage};
-use crate::run::guards::Findings;
+use crate::run::remove::forget;
 use crate::run::runner::Runner;
 use crate::state::rollback;
 
@@ -73,7 +73,7 @@ impl<'a> RemovalGoal<'a> {
 
         let is_unattended = self.initiator == Initiator::Automation;
         let inputs = RemovalInputs { opened, context, keeps_files: self.keeps_files, is_unattended, applied };
-        let resources = resources::plan_removal(&inputs);
+        let resources = resources::plan_removal(&inputs).await;
         let plan = prepared.plan().clone().with_changes(resources.changes.clone());
         Ok(RemovalPlan {
             goal: self,

@@ -6,12 +6,13 @@ use muster_engine::{Engine, EngineError, Overrides, Prepared};
 
 use super::Finished;
 use crate::context::Context;
-use crate::file::{ClusterFile, origin};
-use crate::run::guards::Findings;
+use crate::guards::Findings;
+use crate::open::ClusterFile;
+use crate::run::recording::{self, FormerPlan, copied_content};
 use crate::run::runner::Runner;
-use crate::run::services::{self, ServicePlan};
-use crate::state::versions::{self, FormerPlan, History};
-use crate::state::{copied_content, outdated};
+use crate::services::{self, ServicePlan};
+use crate::state::{author, outdated};
+use crate::versions::History;
 
 /// The goal of healing, of automatic scaling, and of the commands of replaced tools.
 pub struct RepairGoal<'a> {
@@ -40,7 +41,7 @@ impl<'a> RepairGoal<'a> {
     pub(in crate::run) async fn plan(self, engine: &Engine, context: &Context) -> Result<RepairPlan<'a>, Failure> {
         let ClusterFile { compiled, opened } = self.cluster;
         let history = History::of(&opened.name, context)?;
-        compiled.version.map(|number| versions::require_current(&history, number)).transpose()?;
+        compiled.version.map(|number| recording::require_current(&history, number)).transpose()?;
 
         let nodes = engine.plan_with(compiled, &self.overrides).await?;
         let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
@@ -75,7 +76,7 @@ impl RepairPlan<'_> {
         let ClusterFile { compiled, opened } = self.goal.cluster;
         let context = runner.context;
         Box::pin(copied_content::store(compiled, runner.engine, &runner.token, context)).await?;
-        Box::pin(runner.engine.begin_run(&self.prepared, self.history.index.current, origin::author(context))).await?;
+        Box::pin(runner.engine.begin_run(&self.prepared, self.history.index.current, author::of(context))).await?;
         if self.goal.has_new_files {
             outdated::clear(&context.pki(&opened.name))?;
         }
@@ -84,7 +85,7 @@ impl RepairPlan<'_> {
         let result = runner.up(compiled, self.prepared, None).await;
         services::after_nodes_changed(opened, context).await;
         let outcome = result?;
-        versions::record_repair(&self.history, &outcome)?;
+        recording::record_repair(&self.history, &outcome)?;
         Ok(Finished::of(outcome))
     }
 }

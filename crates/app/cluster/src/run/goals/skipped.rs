@@ -8,9 +8,9 @@ use muster_store::NodeRecord;
 use muster_types::NodeName;
 
 use crate::context::Context;
-use crate::file::ClusterFile;
+use crate::guards::{Consent, DirectProposal};
+use crate::open::ClusterFile;
 use crate::run::upgrade::removed_access;
-use crate::run::{Consent, DirectProposal};
 use crate::state::backlog;
 
 const PARALLEL: usize = 32;

@@ -89,7 +89,7 @@ pub fn record_restored(cluster: &ClusterName, context: &Context) -> Result<(), F
 }
 
 /// Whether this state has the same cluster with a later key than that of a backup.
-pub(in crate::state) fn is_replaced(saved: &Authority, context: &Context) -> bool {
+pub(crate) fn is_replaced(saved: &Authority, context: &Context) -> bool {
     let current = context.has_state().then(|| authority(saved.cluster(), context)).flatten();
     current.is_some_and(|current| current.ca_pem() != saved.ca_pem() && current.all_pem().contains(saved.ca_pem()))
 }

@@ -11,10 +11,10 @@ use muster_engine::lineage;
 use muster_sql::Server;
 use muster_store::{ClusterRecord, Documents, Expiry, Store, StoreError};
 
-use super::backend;
-use super::files::HISTORY;
 use super::outdated::{self, Outdated};
 use crate::context::Context;
+use crate::store::backend;
+use crate::store::files::HISTORY;
 
 /// A file in the state folder with the last value of its counter.
 const COUNTER: &str = "shared-state.counter";

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use muster_api::{Condition, EventBody, HealthState};
-use muster_cluster::health::record;
 use muster_cluster::resources::notify::stored::PREFIX;
+use muster_cluster::state::health_record;
 use muster_types::{ResourceKind, SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -119,7 +119,7 @@ impl Incidents {
         while let Some(position) = self.0.iter().position(|incident| self.is_over(incident, seen)) {
             let Incident { cause, effects, is_quiet, .. } = self.0.remove(position);
             if !is_quiet {
-                let now = seen.find(&cause).cloned().unwrap_or_else(|| record::ended(&cause));
+                let now = seen.find(&cause).cloned().unwrap_or_else(|| health_record::ended(&cause));
                 ended.push(change(now, cause.state));
             }
             for problem in seen.problems().filter(|problem| effects.contains_key(&problem.resource())) {
