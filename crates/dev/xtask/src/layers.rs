@@ -8,11 +8,16 @@ use serde::Deserialize;
 
 use crate::workspace::{self, Package};
 
+/// The top-level modules of crates from the first to the last, keyed by the folder of the crate.
+pub(crate) type ModuleOrders = BTreeMap<PathBuf, Vec<String>>;
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Layers {
+struct Rules {
     layers: BTreeMap<String, Layer>,
     arrows: Vec<Arrow>,
+    #[serde(default)]
+    module_order: ModuleOrders,
 }
 
 #[derive(Debug, Deserialize)]
@@ -33,9 +38,7 @@ struct Arrow {
 
 /// Reports all dependencies that are not allowed.
 pub(crate) fn check() -> Result<()> {
-    let text = fs_err::read_to_string(workspace::root().join("layers.toml"))?;
-    let layers: Layers = toml::from_str(&text).context("layers.toml is invalid")?;
-    let complaints = layers.complaints(&workspace::packages()?)?;
+    let complaints = Rules::read()?.complaints(&workspace::packages()?)?;
     if !complaints.is_empty() {
         bail!(
             "{}\nhint: reverse the dependency, or add it to the arrows in layers.toml with a reason",
@@ -45,7 +48,16 @@ pub(crate) fn check() -> Result<()> {
     Ok(())
 }
 
-impl Layers {
+pub(crate) fn module_orders() -> Result<ModuleOrders> {
+    Ok(Rules::read()?.module_order)
+}
+
+impl Rules {
+    fn read() -> Result<Self> {
+        let text = fs_err::read_to_string(workspace::root().join("layers.toml"))?;
+        toml::from_str(&text).context("layers.toml is invalid")
+    }
+
     fn complaints(&self, packages: &[Package]) -> Result<Vec<String>> {
         let mut complaints = self.own_mistakes();
         let mut layer_of = BTreeMap::new();
@@ -126,7 +138,7 @@ mod tests {
     }
 
     fn complaints(text: &str, packages: &[Package]) -> Vec<String> {
-        toml::from_str::<Layers>(text).unwrap().complaints(packages).unwrap()
+        toml::from_str::<Rules>(text).unwrap().complaints(packages).unwrap()
     }
 
     const THREE: &str = r#"

@@ -1,23 +1,18 @@
 //! Finds import cycles between files, and folders with too many modules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
-use syn::visit::{self, Visit};
-use syn::{Attribute, ItemMod, ItemUse, UseTree, Visibility};
+use anyhow::Result;
 
 use super::file::File;
+use super::imports::{Found, Names, absolute, module_of};
 
 /// Files that import each other in a cycle can only be understood together.
 const CYCLE_MAX: usize = 10;
 /// Most modules in one folder; the folder with the program's commands is exempt.
 const FOLDER_MAX: usize = 22;
 const LONG_FOLDER: &str = "crates/muster/src/commands";
-
-/// The path from the root of the crate to a module or an item.
-type Names = Vec<String>;
 
 pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
     let mut crates: BTreeMap<PathBuf, BTreeMap<Names, &File>> = BTreeMap::new();
@@ -50,30 +45,12 @@ pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
     Ok(complaints)
 }
 
-/// The `src` folder of a file's crate, and the file's module. Tests may import anything.
-fn module_of(path: &Path) -> Option<(PathBuf, Names)> {
-    let names: Vec<&str> = path.iter().filter_map(OsStr::to_str).collect();
-    let start = names.iter().position(|name| *name == "src")? + 1;
-    let mut module: Names = names[start..].iter().map(|name| name.trim_end_matches(".rs").to_owned()).collect();
-    if module.iter().any(|name| name == "tests") {
-        return None;
-    }
-    module.pop_if(|name| name == "mod");
-    if matches!(&*module, [name] if name == "lib" || name == "main") {
-        module.clear();
-    }
-    Some((names[..start].iter().collect(), module))
-}
-
 /// The modules from which each module imports.
 fn imports(files: &BTreeMap<Names, &File>) -> Result<BTreeMap<Names, BTreeSet<Names>>> {
     let mut found: BTreeMap<&Names, Found> = BTreeMap::new();
     let mut exports: BTreeMap<Names, Names> = BTreeMap::new();
     for (module, file) in files {
-        let syntax =
-            syn::parse_file(&file.text).with_context(|| format!("{} cannot be parsed", file.path.display()))?;
-        let mut paths = Found::default();
-        paths.visit_file(&syntax);
+        let paths = Found::of(file)?;
         for (name, path) in &paths.exports {
             if let Some(path) = absolute(path, module, files) {
                 exports.insert([module, std::slice::from_ref(name)].concat(), path);
@@ -92,24 +69,15 @@ fn imports(files: &BTreeMap<Names, &File>) -> Result<BTreeMap<Names, BTreeSet<Na
         (0..=path.len()).rev().find(|len| files.contains_key(&path[..*len])).map(|len| path[..len].to_vec())
     };
     let imported = found.into_iter().map(|(module, found)| {
-        let paths = found.imports.iter().filter_map(|path| absolute(path, module, files));
+        let paths = found
+            .imports
+            .iter()
+            .map(|(_, path)| path)
+            .chain(&found.in_code)
+            .filter_map(|path| absolute(path, module, files));
         (module.clone(), paths.filter_map(origin).filter(|other| other != module).collect())
     });
     Ok(imported.collect())
-}
-
-/// The path from the root of the crate; `None` for items of other crates.
-fn absolute(path: &[String], module: &Names, files: &BTreeMap<Names, &File>) -> Option<Names> {
-    let ups = path.iter().take_while(|name| *name == "super").count();
-    match path.first()?.as_str() {
-        "crate" => Some(path[1..].to_vec()),
-        "self" => Some([module, &path[1..]].concat()),
-        "super" => Some([&module[..module.len().saturating_sub(ups)], &path[ups..]].concat()),
-        name => {
-            let child = [&module[..], &[name.to_owned()]].concat();
-            files.contains_key(&child).then(|| [module, path].concat())
-        }
-    }
 }
 
 /// Groups of modules that reach each other through imports.
@@ -125,63 +93,6 @@ fn circles(imports: &BTreeMap<Names, BTreeSet<Names>>) -> BTreeSet<BTreeSet<&Nam
     let reached: BTreeMap<&Names, BTreeSet<&Names>> = imports.keys().map(|module| (module, reached(module))).collect();
     let circle = |module| reached[module].iter().copied().filter(|other| reached[*other].contains(module)).collect();
     imports.keys().map(circle).filter(|circle: &BTreeSet<_>| !circle.is_empty()).collect()
-}
-
-/// The paths used in a file.
-#[derive(Default)]
-struct Found {
-    imports: Vec<Names>,
-    /// By the exported name.
-    exports: Vec<(String, Names)>,
-}
-
-impl<'ast> Visit<'ast> for Found {
-    fn visit_item_mod(&mut self, item: &'ast ItemMod) {
-        if !item.attrs.iter().any(is_test) {
-            visit::visit_item_mod(self, item);
-        }
-    }
-
-    fn visit_item_use(&mut self, item: &'ast ItemUse) {
-        let mut names = Vec::new();
-        leaves(&item.tree, &mut Vec::new(), &mut names);
-        if matches!(item.vis, Visibility::Inherited) {
-            self.imports.extend(names.into_iter().map(|(_, path)| path));
-        } else {
-            self.exports.append(&mut names);
-        }
-    }
-
-    fn visit_path(&mut self, path: &'ast syn::Path) {
-        self.imports.push(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
-        visit::visit_path(self, path);
-    }
-
-    /// `pub(in crate::a)` imports nothing.
-    fn visit_visibility(&mut self, _: &'ast Visibility) {}
-}
-
-fn is_test(attribute: &Attribute) -> bool {
-    attribute.path().is_ident("cfg") && attribute.parse_args::<syn::Path>().is_ok_and(|path| path.is_ident("test"))
-}
-
-fn leaves(tree: &UseTree, before: &mut Names, found: &mut Vec<(String, Names)>) {
-    match tree {
-        UseTree::Path(path) => {
-            before.push(path.ident.to_string());
-            leaves(&path.tree, before, found);
-            before.pop();
-        }
-        UseTree::Name(name) if name.ident == "self" => {
-            found.push((before.last().cloned().unwrap_or_default(), before.clone()));
-        }
-        UseTree::Name(name) => found.push((name.ident.to_string(), [&before[..], &[name.ident.to_string()]].concat())),
-        UseTree::Rename(name) => {
-            found.push((name.rename.to_string(), [&before[..], &[name.ident.to_string()]].concat()));
-        }
-        UseTree::Glob(_) => found.push(("*".to_owned(), before.clone())),
-        UseTree::Group(group) => group.items.iter().for_each(|tree| leaves(tree, before, found)),
-    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,10 @@ mod client_types;
 mod cycles;
 mod early_returns;
 mod file;
+mod imports;
 mod links;
 mod manifests;
+mod module_order;
 mod programs;
 mod releases;
 mod scenarios;
@@ -27,6 +29,7 @@ pub(crate) fn check() -> Result<()> {
     complaints.extend(programs::complaints(&sources));
     complaints.extend(single_places::complaints(&sources));
     complaints.extend(cycles::complaints(&sources)?);
+    complaints.extend(module_order::complaints(&sources, &crate::layers::module_orders()?)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);
     complaints.extend(releases::complaints(&read_if(releases::is_checked)?));
