@@ -13,7 +13,9 @@ pub enum CopySource {
     Tree {
         /// Of the encoded manifest.
         content: Content,
+        /// What nodes get. With `follows_links`, it differs from the encoded one.
         manifest: Arc<Manifest>,
+        follows_links: bool,
     },
 }
 

@@ -97,6 +97,23 @@ fn content_that_nothing_names_is_deleted_after_a_run() {
 }
 
 #[test]
+fn a_sudo_file_leaves_a_node_that_cannot_get_the_content_of_the_same_edit() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let file = |files: &str| format!("cluster: shop\ngroups: {{ web: {{ rollout: false, files: {{ {files} }} }} }}\n");
+    let on_node = |script: &str| sandbox.muster(&["exec", "web-1", "--", "sh", "-ec", script]).success();
+    sandbox.write("cluster.yaml", &file("/etc/sudoers.d/bob: \"bob ALL=(ALL) ALL\\n\""));
+    sandbox.muster(&["up"]).success();
+    on_node("cd /var/lib/muster/apply; mkdir -p content; mount -t tmpfs -o size=1m small content");
+
+    run(&sandbox, "head -c 2000000 /dev/urandom > model");
+    sandbox.write("cluster.yaml", &file("/srv/model: { source: model }"));
+    let failed = sandbox.muster(&["up", "--yes"]);
+    assert!(failed.stderr.contains("all the same, which ends access"), "{failed}");
+    on_node("test ! -e /etc/sudoers.d/bob; test ! -e /srv/model");
+}
+
+#[test]
 fn copies_reach_the_nodes_through_a_controller() {
     require_nodes();
     let (sandbox, laptop) = (new_sandbox(), new_sandbox());

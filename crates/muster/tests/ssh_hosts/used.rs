@@ -131,7 +131,7 @@ fn mounts_keep_their_files_and_the_options_that_the_file_omits() {
     assert_says(&lab.muster("up --yes").exits(1), &["/srv/link would hide files such as /srv/real/hidden"]);
     on_host("test ! -e /var/lib/muster-host && mv /srv/real/hidden /srv");
     let plan = lab.muster("plan --diff").success();
-    let mut differences = plan.stdout.lines().filter(|line| line.contains(" on web-1: "));
+    let mut differences = plan.stdout.lines().filter(|line| line.starts_with("/etc/fstab on web-1: "));
     assert!(!differences.any(|line| line.contains("/srv/listed")) && !plan.stdout.contains("mounted again"), "{plan}");
     lab.muster("up").success();
     on_host("touch /srv/link/result");

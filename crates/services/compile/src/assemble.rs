@@ -17,7 +17,7 @@ use super::desired::{ports, volumes};
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::{listed_machines, name_new_hosts, sandbox_copy};
-use super::kept_defaults::{self, KeptDefaults, KeptValues};
+use super::kept_defaults::{self, FOLLOW_LINKS, KeptDefaults, KeptValues};
 use super::load::{Loader, with_inventories};
 use super::migrations::internal_ports::OpenGroups;
 use super::render::backups::StretchedPasswords;
@@ -95,6 +95,7 @@ pub fn compile_retaining(
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
     let kept_values = KeptValues::parse(kept, &mut sources, &mut diagnostics);
     let mut loader = Loader::new(&folders);
+    loader.follows_links = kept.contains_key(FOLLOW_LINKS);
     let (mut groups, mut servers) = (BTreeMap::new(), BTreeMap::new());
     for group in &spec.groups {
         let choice = with_options(choose(&spec, group, wanted, &known, &mut diagnostics), options);
@@ -139,7 +140,11 @@ pub fn compile_retaining(
         loader.add_to_hash("inventories", inventories.hashes.as_bytes());
     }
     let compiled = Compiled {
-        kept_defaults: kept_defaults::remaining(kept, &spec, groups.values().map(|group| &group.kept_defaults)),
+        kept_defaults: kept_defaults::remaining(
+            kept,
+            (&spec, &loader),
+            groups.values().map(|group| &group.kept_defaults),
+        ),
         former_defaults: FormerDefaults::of(&tree, &spec, &loader),
         spec,
         sources,

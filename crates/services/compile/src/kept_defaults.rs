@@ -11,6 +11,8 @@ use muster_recipe::Function;
 use muster_spec::{ClusterSpec, GroupSpec};
 
 use super::from_recipe::list::vars_of;
+use crate::files::FilesOrigin;
+use crate::load::Loader;
 use crate::sections::vpn::VpnSection;
 
 /// Values as YAML. A variable has the key `RECIPE/NAME`, or `RECIPE/ROLE/NAME` if a role declares it.
@@ -18,6 +20,9 @@ pub type KeptDefaults = BTreeMap<String, String>;
 
 /// The key for `fixed_address` of `vpn`, whose kept value is `false`.
 pub const FIXED_ADDRESS: &str = "vpn.fixed_address";
+
+/// The key for `follow_links` of all trees, whose kept value is `true`.
+pub(crate) const FOLLOW_LINKS: &str = "files.follow_links";
 
 /// The key with the value `false` in a version whose nodes have no port filter. The next file does not keep it, so its plan asks.
 pub(crate) const PORT_FILTER: &str = "port_filter";
@@ -141,12 +146,16 @@ pub(crate) fn may_lack_fixed_address(spec: &ClusterSpec) -> bool {
 /// Those of the kept values that a file has not ended.
 pub(crate) fn remaining<'a>(
     kept: &KeptDefaults,
-    spec: &ClusterSpec,
+    (spec, loader): (&ClusterSpec, &Loader<'_>),
     groups: impl Iterator<Item = &'a KeptInGroup>,
 ) -> KeptDefaults {
     let mut remaining: KeptDefaults = groups.flat_map(KeptInGroup::all).collect();
     if let Some(value) = kept.get(FIXED_ADDRESS).filter(|_| may_lack_fixed_address(spec)) {
         remaining.insert(FIXED_ADDRESS.to_owned(), value.clone());
+    }
+    // A stored version may have the copies, while the user's folder has links.
+    if loader.has_followed_links.get() || loader.folders.files().origin() == FilesOrigin::Stored {
+        remaining.extend(kept.get(FOLLOW_LINKS).map(|value| (FOLLOW_LINKS.to_owned(), value.clone())));
     }
     for key in [PORT_FILTER, CLOSE_INTERNAL_PORTS] {
         remaining.extend(kept.get(key).map(|value| (key.to_owned(), value.clone())));

@@ -16,6 +16,34 @@ const DATABASES: [&str; 4] = ["/etc/group", "/etc/gshadow", "/etc/passwd", "/etc
 /// Parts of the names of files that plans examine for lockouts and for returning access.
 const EXAMINED_NAMES: [&str; 6] = ["authorized", "htpasswd", "logins", "pg_hba", "ssh", "sudoers"];
 
+/// How the folders below `/etc` begin whose files Muster examines, or puts into force.
+const SYSTEM_SETTINGS: [&str; 24] = [
+    "apt/",
+    "ca-certificates/",
+    "cloud/",
+    "default/",
+    "dnf/",
+    "dpkg/",
+    "environment",
+    "exports",
+    "firewalld/",
+    "iptables/",
+    "modprobe",
+    "muster/",
+    "nftables",
+    "pam.d/",
+    "pki/",
+    "profile.d/",
+    "security/",
+    "skel/",
+    "ssh/",
+    "ssl/",
+    "sysctl.d/",
+    "systemd/",
+    "ufw/",
+    "yum",
+];
+
 /// Whether the file at this absolute path may give or end access. Revocations need all its text, whatever its size.
 pub fn gives_access(path: &str) -> bool {
     format_of(path).is_some() || DATABASES.contains(&path)
@@ -24,10 +52,16 @@ pub fn gives_access(path: &str) -> bool {
 /// Whether Muster needs the text of the file at this absolute path: for access, lockouts, units, exports or removals.
 pub fn is_read_by_muster(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    path.starts_with("/etc/")
+    let is_setting = |rest: &str| !rest.contains('/') || SYSTEM_SETTINGS.iter().any(|start| rest.starts_with(start));
+    path.strip_prefix("/etc/").is_some_and(is_setting)
         || gives_access(path)
-        || path.split('/').any(|folder| matches!(folder, "ssh" | ".ssh"))
+        || path.contains("/.ssh/")
         || EXAMINED_NAMES.iter().any(|part| name.contains(part))
+}
+
+/// Whether a package may own the file at this absolute path, or sshd may include it.
+pub fn may_be_configuration(path: &str) -> bool {
+    path.starts_with("/etc/") || path.contains("/ssh/")
 }
 
 /// Whether the only purpose of this file is to give access.

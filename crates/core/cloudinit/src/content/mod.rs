@@ -1,10 +1,12 @@
 //! Describes content that documents refer to by its hash: single files, and trees with their manifests.
 
 mod hash;
+mod links;
 mod manifest;
 mod sum;
 
 pub use hash::{Content, ContentHash};
+pub use links::Resolved;
 pub use manifest::{Entry, EntryKind, InvalidManifest, Manifest};
 pub use sum::FileSum;
 

@@ -130,7 +130,12 @@ fn unmatched(steps: &[Step], others: &[Step], is_same: impl Fn(&Step, &Step) -> 
     let hashes: BTreeSet<&StepHash> = others.iter().map(|step| &step.hash).collect();
     let others = by_id(others);
     let has_match = |step: &Step| {
-        hashes.contains(&step.hash) || others.get(step.id.as_str()).is_some_and(|other| is_same(step, other))
+        let other = others.get(step.id.as_str());
+        match (&step.kind, other.map(|other| &other.kind)) {
+            // Their hashes do not tell the default from a lock that also applies to an account of the host.
+            (StepKind::Password(password), Some(StepKind::Password(other))) if password.lock != other.lock => false,
+            _ => hashes.contains(&step.hash) || other.is_some_and(|other| is_same(step, other)),
+        }
     };
     steps.iter().filter(|step| !has_match(step)).map(|step| step.id.clone()).collect()
 }

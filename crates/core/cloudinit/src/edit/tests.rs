@@ -50,6 +50,12 @@ fn an_edit_has_the_steps_that_run_and_the_items_that_leave() {
 }
 
 #[test]
+fn a_lock_in_place_of_the_default_is_a_change() {
+    let edit = edit("users: [ops]", "users: [{ name: ops, lock_passwd: true }]");
+    assert!(edit.changed_steps().any(|step| matches!(step.kind, crate::StepKind::Password(_))));
+}
+
+#[test]
 fn edited_commands_leave_the_rest_of_the_edit_to_the_machine() {
     let edit = edit("runcmd: [one]", &format!("runcmd: [two]\n{MOTD}"));
     assert_eq!(words(&edit.running), "write_files[/etc/motd] runcmd[0]");

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use muster_doc::Tree;
 
 use crate::access::Entry;
-use crate::content::{Content, FILE_BYTES_MAX, FileSum};
+use crate::content::{Content, FILE_BYTES_MAX, FileSum, InvalidManifest, Manifest};
 use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
@@ -26,6 +27,8 @@ pub struct Copied {
     pub form: CopyForm,
     /// The manifest of a tree, or the file.
     pub content: Content,
+    /// Whether each link of the manifest becomes a copy of its target.
+    pub follows_links: bool,
     /// Of all its files. `None` means the same as for a [`crate::FileStep`], apart from the programs of a tree.
     pub mode: Option<u32>,
     /// Of all its files, and of the folders that it creates.
@@ -69,6 +72,11 @@ impl Copied {
         Item::Copy { path: self.path.clone(), is_tree: self.is_tree() }
     }
 
+    /// The entries that the node gets for its manifest.
+    pub fn entries_of(&self, manifest: Arc<Manifest>) -> Result<Arc<Manifest>, InvalidManifest> {
+        if self.follows_links { manifest.with_followed_links().map(Arc::new) } else { Ok(manifest) }
+    }
+
     /// The mode that it names for one of its files.
     pub fn mode_of(&self, is_program: bool) -> Option<u32> {
         self.mode.or(is_program.then_some(PROGRAM_MODE))
@@ -96,6 +104,7 @@ impl Declared for Copied {
         Fingerprint::new("copy")
             .text("path", &self.path)
             .flag("tree", self.is_tree())
+            .flag("follows links", self.follows_links)
             .bytes("content", &self.content.hash.0)
             .number("mode", self.mode.map_or(-1, i64::from))
             .optional("owner", self.owner.as_ref().map(Owner::to_string).as_deref())
@@ -121,8 +130,19 @@ impl Declared for Copied {
 }
 
 impl Listed for Copied {
-    const KEYS: &[&str] =
-        &["manifest", "sha256", "size", "count", "bytes", "mode", "owner", "defer", "except", "watched"];
+    const KEYS: &[&str] = &[
+        "manifest",
+        "sha256",
+        "size",
+        "count",
+        "bytes",
+        "follow_links",
+        "mode",
+        "owner",
+        "defer",
+        "except",
+        "watched",
+    ];
     const CLASS: Class = Class::Converge;
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -146,6 +166,7 @@ impl Listed for Copied {
         except.sort();
         except.dedup();
         Some(Self {
+            follows_links: fields.flag(tree, "follow_links", false),
             mode: entry.mode(fields),
             owner: entry.owner(fields),
             watched: watched(fields, tree),

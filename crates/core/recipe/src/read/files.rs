@@ -145,7 +145,8 @@ impl Reader<'_> {
         }
 
         let name: Spanned<String> = map.optional(form, self.out)?;
-        match self.copying(form, &name, &file) {
+        let follows_links = if form == "source" { map.optional("follow_links", self.out) } else { None };
+        match self.copying(form, &name, &file, follows_links) {
             Copying::ByHash(tree @ CopySource::Tree { .. }) => return self.add_tree(tree, file),
             Copying::ByHash(source) => return self.add(RecipeFile { content: FileContent::Copy(source), ..file }),
             Copying::Refused => return None,
@@ -161,7 +162,7 @@ impl Reader<'_> {
                 span: folder.span,
             };
             let name = join(&name, &relative);
-            let content = match self.copying(form, &name, &file) {
+            let content = match self.copying(form, &name, &file, None) {
                 Copying::ByHash(source) => FileContent::Copy(source),
                 Copying::InDocument => self.content(form, &name)?,
                 Copying::Refused => return None,
@@ -182,9 +183,15 @@ impl Reader<'_> {
     }
 
     /// Validators and the warnings about commands need a step for each file.
-    fn copying(&mut self, form: &str, name: &Spanned<String>, file: &RecipeFile) -> Copying {
+    fn copying(
+        &mut self,
+        form: &str,
+        name: &Spanned<String>,
+        file: &RecipeFile,
+        follows_links: Option<bool>,
+    ) -> Copying {
         if form == "source" && file.validate.is_none() && !file.changed_by_commands {
-            self.neighbours.copying(name, self.out)
+            self.neighbours.copying(name, follows_links, self.out)
         } else {
             Copying::InDocument
         }

@@ -238,7 +238,7 @@ impl node_settings::Neighbours for Texts<'_> {
         Some(Spanned { value: text.as_str()?.into(), span: text.span })
     }
 
-    fn copying(&mut self, name: &Spanned<String>, _: &mut Findings) -> Copying {
+    fn copying(&mut self, name: &Spanned<String>, _: Option<bool>, _: &mut Findings) -> Copying {
         let Some(file) = self.files.copies.get(&name.value) else { return Copying::InDocument };
         self.used.insert(name.value.clone());
         Copying::ByHash(file.source.clone())

@@ -15,7 +15,8 @@ pub trait Neighbours {
 
     fn bytes(&mut self, name: &Spanned<String>, out: &mut Findings) -> Option<Spanned<Vec<u8>>>;
 
-    fn copying(&mut self, name: &Spanned<String>, out: &mut Findings) -> Copying;
+    /// `follows_links` is what the entry says.
+    fn copying(&mut self, name: &Spanned<String>, follows_links: Option<bool>, out: &mut Findings) -> Copying;
 
     /// The sorted paths of the files below a folder. `None` if it is no folder.
     fn below(&mut self, folder: &Spanned<String>, out: &mut Findings) -> Option<Vec<String>>;

@@ -101,6 +101,12 @@ fn content() -> Entries {
         ("absent", flag("Whether the file is deleted, and not written").defaults_to(false).example(true)),
         ("source", text("A file or folder next to this one, which is copied").example("app.conf")),
         (
+            "follow_links",
+            flag("Whether the links within a copied folder become copies of their targets")
+                .defaults_to(false)
+                .example(true),
+        ),
+        (
             "template",
             text("A template or folder of templates next to this file, which is rendered").example("app.conf.j2"),
         ),

@@ -145,6 +145,9 @@ fn trees_and_large_files_of_0_5_are_taken_over_unnoticed_and_can_be_rolled_back(
     let lab = Lab::with_program(SshHosts::used(1, &crate::program()), &program);
     lab.hosts.run("a1", "mkdir /srv/site; echo theirs > /srv/site/index");
     lab.sandbox.write("site/lib/run", "#!/bin/sh\n");
+    for (target, link) in [("lib", "site/current"), ("run", "site/lib/start")] {
+        std::os::unix::fs::symlink(target, lab.sandbox.work().join(link)).unwrap();
+    }
     for version in ["one", "two"] {
         lab.sandbox.write("site/index", version);
         lab.sandbox.write("large", &version.repeat(100_000));

@@ -5,11 +5,13 @@ pub(crate) mod neighbours;
 mod recipe_folder;
 mod tables;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use base64::Engine as _;
+use muster_cloudinit::content::InvalidManifest;
 use muster_doc::read::is_template;
 use muster_doc::{Diagnostic, Node, Scalar, SourceMap, Span, Spanned, Style, Tree, codes, decode_source, suggest};
 use muster_provider::HostFolder;
@@ -28,15 +30,25 @@ const FETCH: &str = "let the nodes fetch it, with `git`, or with `url` and `unpa
 
 /// Reads files relative to the folder of the file that refers to them.
 pub(crate) struct Loader<'a> {
-    folders: &'a Folders,
+    pub(crate) folders: &'a Folders,
     recipes: BTreeMap<String, Option<Recipe>>,
     /// Of all recipes and files, in the order in which they were loaded.
     hash: RefCell<Sha256>,
+    /// The value of `follow_links` for the entries that have none.
+    pub(crate) follows_links: bool,
+    /// Whether a tree has had links, and they were followed.
+    pub(crate) has_followed_links: Cell<bool>,
 }
 
 impl<'a> Loader<'a> {
     pub(crate) fn new(folders: &'a Folders) -> Self {
-        Self { folders, recipes: BTreeMap::new(), hash: RefCell::default() }
+        Self {
+            folders,
+            recipes: BTreeMap::new(),
+            hash: RefCell::default(),
+            follows_links: false,
+            has_followed_links: Cell::new(false),
+        }
     }
 
     /// The hash of everything that was loaded, and of the tree that refers to it.
@@ -137,8 +149,8 @@ impl<'a> Loader<'a> {
     }
 
     /// Hashes a folder or a large file that the cluster file names as a `source`.
-    fn copying(&self, path: &Spanned<String>, out: &mut Vec<Diagnostic>) -> Copying {
-        match self.scan(path) {
+    fn copying(&self, path: &Spanned<String>, follows_links: Option<bool>, out: &mut Vec<Diagnostic>) -> Copying {
+        match self.scan(path, follows_links.unwrap_or(self.follows_links)) {
             Ok(None) => Copying::InDocument,
             Ok(Some(source)) => {
                 self.add_copy_to_hash(&path.value, &source);
@@ -151,7 +163,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn scan(&self, path: &Spanned<String>) -> Result<Option<CopySource>, Diagnostic> {
+    fn scan(&self, path: &Spanned<String>, follows_links: bool) -> Result<Option<CopySource>, Diagnostic> {
         let files = self.folders.files();
         let scan = files.scan(&self.folders.of(path.span).join(&path.value), Inline::All);
         let Some(scan) = scan.map_err(|unscanned| not_scanned(path, &unscanned))? else { return Ok(None) };
@@ -168,7 +180,13 @@ impl<'a> Loader<'a> {
         if manifest.contents().next().is_none() {
             return Err(without_files(path));
         }
-        Ok(Some(CopySource::Tree { content, manifest }))
+        if !follows_links || !manifest.has_links() {
+            return Ok(Some(CopySource::Tree { content, manifest, follows_links: false }));
+        }
+
+        self.has_followed_links.set(true);
+        let followed = manifest.with_followed_links().map_err(|error| not_followed(path, error))?;
+        Ok(Some(CopySource::Tree { content, manifest: Arc::new(followed), follows_links: true }))
     }
 
     /// A folder of this machine that is mounted on nodes.
@@ -253,6 +271,16 @@ fn not_scanned(source: &Spanned<String>, Unscanned { path, fault }: &Unscanned) 
     };
     let shown = format!("{}/{path}", source.value.trim_end_matches('/'));
     Diagnostic::error(code, format!("`{}` {fault}", shown.trim_end_matches('/')), hint).at(source.span, "this source")
+}
+
+fn not_followed(source: &Spanned<String>, error: InvalidManifest) -> Diagnostic {
+    let unscanned = match error {
+        InvalidManifest::Path(link) => Unscanned { path: link.escape_ascii().to_string(), fault: ScanFault::Loop },
+        InvalidManifest::TooLarge | InvalidManifest::Format => {
+            Unscanned { path: String::new(), fault: ScanFault::ManyEntries }
+        }
+    };
+    not_scanned(source, &unscanned)
 }
 
 /// It may be a submodule or a share that is not there, and the nodes would lose all its files.

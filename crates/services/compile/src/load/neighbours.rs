@@ -89,8 +89,8 @@ impl Neighbours for BesideFile<'_, '_> {
         Some(Spanned { value, span: name.span })
     }
 
-    fn copying(&mut self, name: &Spanned<String>, out: &mut Findings) -> Copying {
-        if self.is_full() { Copying::Refused } else { self.loader.copying(name, &mut out.diagnostics) }
+    fn copying(&mut self, name: &Spanned<String>, follows_links: Option<bool>, out: &mut Findings) -> Copying {
+        if self.is_full() { Copying::Refused } else { self.loader.copying(name, follows_links, &mut out.diagnostics) }
     }
 
     fn below(&mut self, folder: &Spanned<String>, out: &mut Findings) -> Option<Vec<String>> {

@@ -13,8 +13,8 @@ use crate::Source;
 use crate::assemble::SECTIONS;
 use crate::files::Files;
 use crate::kept_defaults::{
-    CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, KeptDefaults, KeptInGroup, PORT_FILTER, UNTIL_NEXT_FILE, UsedRole,
-    end_with_version, may_lack_fixed_address, vars_of_group,
+    CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, FOLLOW_LINKS, KeptDefaults, KeptInGroup, PORT_FILTER, UNTIL_NEXT_FILE,
+    UsedRole, end_with_version, may_lack_fixed_address, vars_of_group,
 };
 use crate::load::{Loader, with_inventories};
 
@@ -29,6 +29,8 @@ const BUILT_IN: [(&str, &str); 4] =
 #[derive(Debug, Clone, Default)]
 pub struct FormerDefaults {
     has_edition: bool,
+    /// Those versions have followed all links in a tree, with or without the edition.
+    has_trees: bool,
     values: KeptDefaults,
     /// The built-in recipes that the file uses. `None` if they are not known.
     recipes: Option<BTreeSet<String>>,
@@ -80,13 +82,14 @@ impl FormerDefaults {
             values.insert(FIXED_ADDRESS.to_owned(), "false".to_owned());
         }
         let recipes = loader.loaded().map(|recipe| recipe.name.clone()).filter(|name| loader.is_built_in(name));
-        Self { has_edition: has_edition(tree), values, recipes: Some(recipes.collect()) }
+        let has_trees = has_trees(tree, loader);
+        Self { has_edition: has_edition(tree), has_trees, values, recipes: Some(recipes.collect()) }
     }
 
     fn all(has_edition: bool) -> Self {
         let entries = BUILT_IN.into_iter().chain([(FIXED_ADDRESS, "false")]);
         let values = entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        Self { has_edition, values, recipes: None }
+        Self { has_edition, has_trees: true, values, recipes: None }
     }
 
     /// The values of a cluster to which such a version has applied this very file.
@@ -107,6 +110,7 @@ impl FormerDefaults {
         };
         let unsafe_values = UNTIL_NEXT_FILE.into_iter().filter(|(key, _)| was_default(key));
         let mut values: KeptDefaults = unsafe_values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        values.extend(self.has_trees.then(followed_links));
         values.extend(self.of_applied_file());
         values
     }
@@ -135,6 +139,12 @@ impl FormerDefaults {
         };
         let mut values = self.values.clone();
         values.retain(|key, _| is_in_use(key));
+
+        let copies = || documents.iter().flat_map(|document| document.copies());
+        let has_single_files = !documents.is_empty() && copies().next().is_none();
+        if self.has_trees && (has_single_files || copies().any(|copy| copy.follows_links)) {
+            values.extend([followed_links()]);
+        }
         values
     }
 
@@ -147,6 +157,20 @@ impl FormerDefaults {
         }
         values
     }
+}
+
+fn followed_links() -> (String, String) {
+    (FOLLOW_LINKS.to_owned(), "true".to_owned())
+}
+
+/// Whether a `source` in this part of the file is a folder.
+fn has_trees(part: &Tree, loader: &Loader<'_>) -> bool {
+    let is_folder = |source: &Tree| {
+        let path = source.as_str().map(|path| loader.folders.of(source.span).join(path));
+        path.is_some_and(|path| loader.folders.files().is_folder(&path))
+    };
+    let entries = part.as_map().unwrap_or_default();
+    entries.iter().any(|(key, value)| key.text == "source" && is_folder(value) || has_trees(value, loader))
 }
 
 fn has_edition(tree: &Tree) -> bool {

@@ -5,9 +5,10 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 use muster_api::content::{MISSING_CONTENT, MissingRequest, Piece};
-use muster_cloudinit::Document;
 use muster_cloudinit::content::{Content, ContentHash};
+use muster_cloudinit::{Document, Withheld};
 use muster_stdx::Backoff;
+use muster_store::NodeRecord;
 use muster_types::Phase;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -17,6 +18,7 @@ use crate::compile::files::Root;
 use crate::content::{ContentError, Contents};
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
+use crate::stored::{self, Applied};
 
 /// Of one request, with the headers of its pieces.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -54,11 +56,31 @@ enum Trouble {
     Stop(Stop),
 }
 
+/// A document that takes rights out of files is sent even without its content. The node ends access before any step can fail.
 pub(super) async fn supply(
     node: &mut NodeRun<'_>,
     link: &(dyn AgentLink + 'static),
     document: &Document,
 ) -> Result<(), Stop> {
+    match send_all(node, link, document).await {
+        Err(Stop::Node(fault)) if may_end_rights(&node.record, document) => {
+            let message = format!("{}; it gets its configuration all the same, which ends access", fault.reason);
+            node.run.emitter.warn(Some(node.name()), message).await;
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+fn may_end_rights(record: &NodeRecord, next: &Document) -> bool {
+    match stored::applied(record) {
+        Applied::Nothing => false,
+        Applied::Unreadable => true,
+        Applied::Known(applied) => Withheld::between(&applied.steps, &next.steps, next.prunes).needs_steps(),
+    }
+}
+
+async fn send_all(node: &mut NodeRun<'_>, link: &(dyn AgentLink + 'static), document: &Document) -> Result<(), Stop> {
     let roots: BTreeSet<Root> = document.copies().map(Root::of).collect();
     if roots.is_empty() {
         return Ok(());

@@ -61,7 +61,11 @@ fn next_file(contents: &Contents, copy: &Copied, path: &str) -> Option<FileStep>
     let relative = Path::new(path).strip_prefix(&copy.path).ok()?;
     let (content, is_program) = if copy.is_tree() {
         let manifest = contents.manifest(copy.content).ok()?;
-        let EntryKind::File { content, is_program } = manifest.get(relative.as_os_str().as_bytes())?.kind else {
+        let mut listed = relative.as_os_str().as_bytes().to_vec();
+        if copy.follows_links {
+            listed = manifest.resolve(&listed)?.path;
+        }
+        let EntryKind::File { content, is_program } = manifest.get(&listed)?.kind else {
             return None;
         };
         (content, is_program)

@@ -3,8 +3,10 @@
 //! An edit of such settings is always a rollout. New nodes have no batches, so here the first of each group is tried
 //! alone, and no other after a failure.
 
+use std::path::Path;
 use std::time::Duration;
 
+use muster_cloudinit::content::Content;
 use muster_cloudinit::edit::NodeEdit;
 use muster_cloudinit::{Step, StepKind};
 use muster_plan::Turn;
@@ -29,7 +31,8 @@ pub(crate) fn differs(access: &[AccessSpec], edit: &NodeEdit) -> bool {
     let (old, new) = (edit.applied_steps(), &edit.next.steps);
     let content = |steps: &[Step], path: &String| {
         steps.iter().find_map(|step| match &step.kind {
-            StepKind::File(file) if file.path == *path => Some(file.content.clone()),
+            StepKind::File(file) if file.path == *path => Some(Content::of(&file.content)),
+            StepKind::Copy(copy) if copy.covers(Path::new(path)) => Some(copy.content),
             _ => None,
         })
     };

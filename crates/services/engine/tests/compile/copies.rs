@@ -77,7 +77,7 @@ fn later_entries_take_single_files_from_a_tree() {
 #[test]
 fn a_tree_follows_each_and_when() {
     let keys = r#"files: { "/srv/{{ item }}": { source: site, each: [one, two] },
-        /srv/never: { source: site, when: "node.index > 5" } }"#;
+        /srv/never: { source: site, when: is_wanted } }, vars: { is_wanted: false }"#;
     let paths: Vec<String> = copies(&prepared(SITE), keys).into_iter().map(|copy| copy.path).collect();
     assert_eq!(paths, ["/srv/one", "/srv/two"]);
 }
@@ -142,4 +142,33 @@ fn a_watcher_of_a_link_depends_on_its_target_and_on_nothing_else() {
         run(folder.path(), "echo more >> site/pages/about.html");
         assert_ne!(hash(), first, "{watched}");
     }
+}
+
+#[test]
+fn a_copied_script_with_the_line_ends_of_windows_is_refused() {
+    let folder = prepared(r"mkdir site; printf '#!/bin/sh\r\ntrue\r\n' > site/run.sh");
+    let found = compile_group(&folder, TREE).objections(|| None);
+    let [one] = &found[..] else { panic!("{found:#?}") };
+    assert!(one.message.contains("/srv/site/run.sh") && one.message.contains("CRLF"), "{one:#?}");
+}
+
+#[test]
+fn a_tree_with_followed_links_lets_other_entries_lie_behind_them() {
+    let folder = prepared(&format!("{SITE}; echo more > site/pages/more; ln -s pages site/now"));
+    let keys = "files: { /srv/site: { source: site, follow_links: true }, /srv/site/now/more: own }";
+    let [tree] = &copies(&folder, keys)[..] else { panic!("not one copy") };
+    assert!(tree.follows_links && tree.except == ["/srv/site/now/more"], "{tree:?}");
+    assert_eq!(tree.form, CopyForm::Tree { count: 4, bytes: 22 });
+}
+
+#[test]
+fn a_large_tree_below_etc_has_only_the_files_that_muster_reads_in_the_document() {
+    let folder = prepared("mkdir -p etc/site etc/systemd; touch etc/site/page etc/systemd/journald.conf");
+    let has_steps = || {
+        let document = rendered(&compile_group(&folder, "files: { /etc: { source: etc } }"), "a-1").document;
+        ["/etc/site/page", "/etc/systemd/journald.conf"].map(|path| document.file(path).is_some())
+    };
+    assert_eq!(has_steps(), [true, true]);
+    run(folder.path(), "cd etc/site; seq 400 | xargs truncate -s 50000");
+    assert_eq!(has_steps(), [false, true]);
 }

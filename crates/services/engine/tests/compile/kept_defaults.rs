@@ -225,3 +225,25 @@ fn the_documents_of_nodes_tell_their_values_whatever_the_file_says_now() {
         assert_eq!(former.of_documents(&[&parsed(&newer)]), values(&[]));
     }
 }
+
+#[test]
+fn an_upgraded_cluster_follows_the_links_of_its_trees_while_it_has_any() {
+    const KEY: &str = "files.follow_links";
+    let text = "cluster: a\nedition: 2027\ngroups: { a: { files: { /srv/site: { source: site } } } }";
+    let checkout = Checkout::new();
+    checkout.write("site/page", "text");
+    let mut kept = FormerDefaults::read(&checkout.source(text), &Disk::within(None), &[]).of_stored_version();
+    FormerDefaults::end_with_version(&mut kept);
+    assert_eq!(kept, values(&[(KEY, "true")]));
+    assert_eq!(checkout.compile(text, &kept).kept_defaults, values(&[]));
+
+    std::os::unix::fs::symlink("page", checkout.0.path().join("site/link")).expect("a link");
+    let follows = |text: &str, kept: &KeptDefaults| {
+        let compiled = checkout.compile(text, kept);
+        let document = super::common::rendered(&compiled, "a-1").document;
+        (document.copies().any(|copy| copy.follows_links), compiled.kept_defaults.contains_key(KEY))
+    };
+    assert_eq!(follows(text, &kept), (true, true));
+    assert_eq!(follows(&text.replace("site }", "site, follow_links: false }"), &kept), (false, false));
+    assert_eq!(follows(text, &values(&[])), (false, false));
+}

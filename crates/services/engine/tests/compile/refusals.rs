@@ -139,10 +139,12 @@ fn a_folder_of_templates_needs_names_in_utf_8() {
 }
 
 #[test]
-fn a_copied_script_with_the_line_ends_of_windows_is_refused() {
-    let script = r"mkdir site; printf '#!/bin/sh\r\ntrue\r\n' > site/run.sh";
-    let messages = messages_for_files(script, "{ /srv/site: { source: site } }");
-    assert!(messages.contains("/srv/site/run.sh") && messages.contains("CRLF"), "{messages}");
+fn an_entry_behind_a_link_of_a_tree_is_refused() {
+    for entry in ["own", "{ absent: true }", "{ lines: [own] }", "{ source: site }"] {
+        let files = format!("{{ /srv/site/now/conf: {entry}, /srv/site: {{ source: site }} }}");
+        let messages = messages_for_files("mkdir -p site/v1; touch site/v1/conf; ln -s v1 site/now", &files);
+        assert!(messages.contains("`/srv/site/now/conf` lies behind `/srv/site/now`"), "{entry}: {messages}");
+    }
 }
 
 #[test]

@@ -1,53 +1,16 @@
-//! Follows the links within a tree, so that whoever watches a link also watches its target.
+//! Lets whoever watches a link of a tree also watch its target, and refuses entries behind such a link.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-use muster_cloudinit::content::{EntryKind, Manifest};
+use muster_cloudinit::content::{EntryKind, Resolved};
 use muster_cloudinit::plain_path;
-use muster_doc::{Node, Tree};
+use muster_doc::{Diagnostic, Node, Tree, codes};
 use muster_recipe::path_below;
 
 use super::Placed;
 use crate::group::Part;
 use crate::render::reloads::child;
 use crate::render::rules::items;
-
-/// As many as the kernel follows for one path.
-const LINKS_MAX: usize = 40;
-
-/// Where a path of a tree leads.
-pub(super) struct Resolved {
-    /// Empty for the tree itself.
-    pub(super) path: Vec<u8>,
-    /// The links on the way.
-    links: Vec<Vec<u8>>,
-}
-
-/// `None` if the path leads to nothing.
-pub(super) fn resolve(manifest: &Manifest, path: &[u8]) -> Option<Resolved> {
-    let mut rest: VecDeque<&[u8]> = path.split(|byte| *byte == b'/').collect();
-    let mut names: Vec<&[u8]> = Vec::new();
-    let mut links = Vec::new();
-    while let Some(name) = rest.pop_front() {
-        match name {
-            b"" | b"." => {}
-            b".." => names.truncate(names.len().checked_sub(1)?),
-            name => {
-                names.push(name);
-                let entry = manifest.get(&names.join(&b'/'))?;
-                if let EntryKind::Link(target) = &entry.kind {
-                    links.push(entry.path.clone());
-                    if links.len() > LINKS_MAX {
-                        return None;
-                    }
-                    names.pop();
-                    target.rsplit(|byte| *byte == b'/').for_each(|name| rest.push_front(name));
-                }
-            }
-        }
-    }
-    Some(Resolved { path: names.join(&b'/'), links })
-}
 
 /// Rewrites the `files` of all watchers.
 pub(super) fn watch_targets(parts: &mut [(&Part, Tree)]) {
@@ -73,13 +36,11 @@ fn reached(tree: &Placed<'_>, watched: &str) -> Option<BTreeSet<String>> {
     let start = path_below(&tree.path, watched.as_bytes())?;
     let mut found = BTreeSet::new();
     let mut waiting = vec![start];
-    while let Some(Resolved { path, links }) = waiting.pop().and_then(|path| resolve(manifest, path)) {
+    while let Some(Resolved { path, links }) = waiting.pop().and_then(|path| manifest.resolve(path)) {
         found.extend(links);
-        let prefix = [path.as_slice(), b"/"].concat();
+        let below = manifest.below(&path).iter().filter(|entry| matches!(entry.kind, EntryKind::Link(_)));
         if found.insert(path) {
-            let later = &manifest.entries()[manifest.entries().partition_point(|entry| entry.path < prefix)..];
-            let below = later.iter().take_while(|entry| entry.path.starts_with(&prefix));
-            waiting.extend(below.filter(|entry| matches!(entry.kind, EntryKind::Link(_))).map(|entry| &*entry.path));
+            waiting.extend(below.map(|entry| &*entry.path));
         }
     }
     // A document cannot name a path that is not UTF-8, so the whole tree stands for it.
@@ -87,4 +48,18 @@ fn reached(tree: &Placed<'_>, watched: &str) -> Option<BTreeSet<String>> {
         String::from_utf8(tree.absolute(path)).map_or_else(|_| tree.path.clone(), |path| plain_path(&path))
     };
     (found.len() > 1).then(|| found.iter().map(named).collect())
+}
+
+/// Such an entry would write through the link, where the tree or another target of the link takes its place.
+pub(super) fn entry_behind_link(tree: &Placed<'_>, declared: &BTreeSet<String>) -> Option<Diagnostic> {
+    let is_link = |path: &&str| {
+        let entry = tree.source.entry_at(&tree.path, path.as_bytes());
+        entry.is_some_and(|entry| matches!(entry.kind, EntryKind::Link(_))) && !declared.contains(*path)
+    };
+    let mut inside = declared.range(tree.path.clone()..).take_while(|path| path.starts_with(&tree.path));
+    let (path, link) =
+        inside.find_map(|path| Some((path, path.match_indices('/').map(|(at, _)| &path[..at]).find(is_link)?)))?;
+    let message = format!("`{path}` lies behind `{link}`, which is a link in this tree");
+    let hint = "write the path to which the link leads, or give the tree `follow_links: true`";
+    Some(Diagnostic::error(codes::FILE_PATH, message, hint).at(tree.entry.span, "this tree"))
 }

@@ -42,6 +42,7 @@ impl Compiled {
         }
         links::watch_targets(parts);
         let mut named = Named::of(parts);
+        let declared = named.with_files_of(parts);
         let largest = largest_trees(parts);
         let mut later = Later::default();
         for (position, (part, tree)) in parts.iter_mut().enumerate().rev() {
@@ -62,6 +63,7 @@ impl Compiled {
             }
 
             let Some(copy) = copy else { continue };
+            out.extend(links::entry_behind_link(&copy, &declared));
             // A path names one step, so other trees at the same path get a step for each of their entries.
             let is_whole = largest.get(&copy.path).is_none_or(|(_, at)| *at == position);
             let steps = if copy.source.manifest().is_some() {
@@ -147,6 +149,12 @@ impl Named {
             }
         }
         named
+    }
+
+    /// All paths at which an entry declares something.
+    fn with_files_of(&self, parts: &[(&Part, Tree)]) -> BTreeSet<String> {
+        let files = parts.iter().filter_map(|(_, tree)| tree.get("write_files")?.as_seq()).flatten();
+        files.filter_map(path_of).chain(self.taken.union(&self.changed).cloned()).collect()
     }
 
     /// A `pip` step is repeated when a file changes that it names. Such a file stays in the document if it can, since the

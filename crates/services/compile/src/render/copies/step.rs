@@ -40,6 +40,9 @@ impl Compiled {
             (if is_tree { "manifest" } else { "sha256" }, Tree::text(content.hash.to_string(), span)),
             ("size", Tree::plain(content.size.to_string(), span)),
         ];
+        if matches!(copy.source, CopySource::Tree { follows_links: true, .. }) {
+            keys.push(("follow_links", Tree::plain("true", span)));
+        }
         for (key, from) in [("mode", "permissions"), ("owner", "owner"), ("defer", "defer")] {
             keys.extend(copy.setting(from).map(|value| (key, value.clone())));
         }
@@ -150,15 +153,7 @@ fn entries_of(copy: &Placed<'_>, except: &BTreeSet<String>) -> Vec<(Vec<u8>, Ent
 
 /// All entries but the folders that contain others.
 fn leaves(manifest: &Manifest) -> impl Iterator<Item = &Entry> {
-    let entries = manifest.entries();
-    entries.iter().filter(move |entry| {
-        if entry.kind != EntryKind::Folder {
-            return true;
-        }
-        let prefix = [entry.path.as_slice(), b"/"].concat();
-        let next = entries.get(entries.partition_point(|other| other.path < prefix));
-        next.is_none_or(|next| !next.path.starts_with(&prefix))
-    })
+    manifest.entries().iter().filter(|entry| entry.kind != EntryKind::Folder || manifest.below(&entry.path).is_empty())
 }
 
 fn is_at_or_below(folder: &str, path: &[u8]) -> bool {

@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use muster_cloudinit::content::{Content, EntryKind, INLINE_BYTES_MAX, Manifest};
-use muster_cloudinit::{gives_access, is_read_by_muster};
+use muster_cloudinit::{gives_access, is_read_by_muster, may_be_configuration};
 use muster_doc::template::check_rendered_bytes;
 use muster_doc::{Diagnostic, Tree, codes};
 use muster_recipe::CopySource;
 
-use super::{Placed, files_of, links};
+use super::{Placed, files_of};
 use crate::Compiled;
 use crate::files::READ_BYTES_MAX;
 use crate::from_recipe::pieces::VERBATIM;
 use crate::group::Part;
 use crate::load::Verbatim;
+
+/// Up to these sizes, each configuration file of a tree is a step, which knows about packages and can be examined.
+const SMALL_TREE_BYTES: u64 = 1 << 20;
+const SMALL_TREE_ENTRIES: usize = 1000;
 
 /// A file of a copy that becomes an entry of `write_files`.
 pub(super) struct Text {
@@ -48,8 +52,11 @@ impl Compiled {
     }
 
     fn needed_texts(&self, copy: &Placed<'_>) -> Result<Vec<Text>, Diagnostic> {
-        let is_needed =
-            |path: &str, size: u64| gives_access(path) || size <= INLINE_BYTES_MAX && is_read_by_muster(path);
+        let is_small = copy.source.manifest().is_none_or(is_small);
+        let is_needed = |path: &str, size: u64| {
+            let is_read = || is_read_by_muster(path) || is_small && may_be_configuration(path);
+            gives_access(path) || size <= INLINE_BYTES_MAX && is_read()
+        };
         let Some(manifest) = copy.source.manifest() else {
             let is_needed = is_needed(&copy.path, copy.source.content().size);
             return is_needed.then(|| self.text_at(copy, &copy.path)).into_iter().collect();
@@ -126,6 +133,11 @@ impl Text {
     }
 }
 
+fn is_small(tree: &Manifest) -> bool {
+    let sizes = tree.contents().map(|content| content.size).filter(|size| *size <= INLINE_BYTES_MAX);
+    tree.entries().len() <= SMALL_TREE_ENTRIES && sizes.sum::<u64>() <= SMALL_TREE_BYTES
+}
+
 fn refusal(copy: &Placed<'_>, path: &str, reason: &str) -> Diagnostic {
     let message = format!("Muster needs the text of `{path}`, but {reason}");
     let hint = "a file that gives access, or that another entry changes, must be a small file with an ordinary name";
@@ -134,7 +146,7 @@ fn refusal(copy: &Placed<'_>, path: &str, reason: &str) -> Diagnostic {
 
 /// The content of the file to which a path of the tree leads, and whether it is a program.
 fn file_at(manifest: &Manifest, path: &[u8]) -> Option<(Content, bool)> {
-    match manifest.get(&links::resolve(manifest, path)?.path)?.kind {
+    match manifest.get(&manifest.resolve(path)?.path)?.kind {
         EntryKind::File { content, is_program } => Some((content, is_program)),
         EntryKind::Folder | EntryKind::Link(_) => None,
     }

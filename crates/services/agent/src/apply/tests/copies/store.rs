@@ -113,6 +113,20 @@ async fn a_revert_has_its_content_even_if_the_store_had_lost_it() {
 }
 
 #[tokio::test]
+async fn a_revert_leaves_the_edited_file_that_the_trial_has_kept() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.copy_site(&Site::of(&[("a", "first"), ("b", "ours")])).await;
+    node.write("srv/site/b", "by hand");
+
+    agent.begin_trial().await;
+    agent.copy_site(&Site::of(&[("a", "second")])).await;
+    assert_eq!(agent.revert().await, TrialStage::Reverted);
+    assert_eq!([node.read("srv/site/a"), node.read("srv/site/b")], ["first", "by hand"]);
+    assert_eq!(agent.applier.drifted().await, ["copies[/srv/site]"]);
+}
+
+#[tokio::test]
 async fn the_original_of_a_host_outlasts_a_failed_step_and_an_edit() {
     let node = existing_host();
     node.write("srv/site/a", "theirs");

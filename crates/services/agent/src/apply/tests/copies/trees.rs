@@ -38,6 +38,21 @@ async fn a_tree_keeps_folders_links_and_any_name_and_leaves_completely() {
 }
 
 #[tokio::test]
+async fn followed_links_are_copies_until_the_step_keeps_them() {
+    for node in both_kinds() {
+        let agent = node.agent();
+        let site = Site::new(&[(b"now", Part::Link("v1")), (b"v1", Part::Folder), (b"v1/main", Part::File("code"))]);
+        for (keys, is_link) in
+            [("follow_links: true", false), ("follow_links: false", true), ("follow_links: true", false)]
+        {
+            agent.copy_site(&site.clone().with(keys)).await;
+            assert_eq!(node.root().join("srv/site/now").is_symlink(), is_link);
+            assert_eq!([node.read("srv/site/now/main"), node.read("srv/site/v1/main")], ["code"; 2]);
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_edit_writes_only_what_differs_and_runs_only_its_watchers() {
     let node = Node::new();
     let agent = node.agent();

@@ -105,11 +105,13 @@ pub(super) fn entries(machine: &Machine, copy: &Copied) -> Result<Vec<Wanted>, S
 
 fn manifest(machine: &Machine, copy: &Copied) -> Result<Arc<Manifest>, StepError> {
     let hash = copy.content.hash;
-    if let Some(sent) = machine.sent_manifests.get(&hash) {
-        return Ok(Arc::clone(sent));
-    }
-    let stored = machine.content.manifest(hash).map_err(StepError::read(&machine.content.path(hash)))?;
-    stored.map(Arc::new).ok_or_else(|| StepError::LostContent { path: copy.path.clone().into() })
+    let path = machine.content.path(hash);
+    let listed = match machine.sent_manifests.get(&hash) {
+        Some(sent) => Some(Arc::clone(sent)),
+        None => machine.content.manifest(hash).map_err(StepError::read(&path))?.map(Arc::new),
+    };
+    let listed = listed.ok_or_else(|| StepError::LostContent { path: copy.path.clone().into() })?;
+    copy.entries_of(listed).map_err(std::io::Error::other).map_err(StepError::read(&path))
 }
 
 fn itself(copy: &Copied) -> Wanted {

@@ -161,7 +161,8 @@ impl<'a> Surveyor<'a> {
         let known = known.filter(|known| known.target == target && known.is_folder() == (wanted.kind == Kind::Folder));
         let mut task = self.creation(wanted, target);
         if let Some(known) = known.filter(|known| self.tolerates(known, &task.entry, found.as_ref())) {
-            return Ok(Task { entry: known.clone(), action: Action::Nothing, ..task });
+            let standing = if known.is_of_step() { known.standing } else { Standing::Wanted };
+            return Ok(Task { entry: Entry { standing, ..known.clone() }, action: Action::Nothing, ..task });
         }
         let Some(found) = found else { return Ok(task) };
 
@@ -193,8 +194,9 @@ impl<'a> Surveyor<'a> {
     fn tolerates(&self, known: &Entry, new: &Entry, found: Option<&Metadata>) -> bool {
         let is_tolerated = match known.standing {
             Standing::Adjusted => self.tolerance != Tolerance::Nothing,
-            Standing::Wanted => self.tolerance == Tolerance::Edits && found.is_some_and(|found| found.len() > 0),
-            Standing::Left | Standing::Kept => false,
+            Standing::Wanted | Standing::Left | Standing::Kept => {
+                self.tolerance == Tolerance::Edits && found.is_some_and(|found| found.len() > 0)
+            }
         };
         is_tolerated && known.kind == new.kind && known.named == new.named
     }
