@@ -19,7 +19,10 @@ fn a_first_run_that_ends_the_log_in_is_reverted_and_reaches_no_other_host() {
     for host in ["admin@a1", "admin@a2"] {
         assert!(lab.try_on(host, "sudo -n test ! -e /etc/first"), "{host}: {failed}");
     }
-    assert_eq!(lab.hosts.run("a2", "cat /var/lib/muster/apply/journal 2>/dev/null | grep -c /etc/first; true"), "0\n");
+    // Whichever host is ready first gets the document.
+    let count = "cat /var/lib/muster/apply/journal 2>/dev/null | grep -c /etc/first; true";
+    let reached: Vec<_> = ["a1", "a2"].into_iter().filter(|host| lab.hosts.run(host, count) != "0\n").collect();
+    assert_eq!(reached.len(), 1, "{reached:?}: {failed}");
 
     describe("/etc/second");
     lab.muster("up --yes").success();
