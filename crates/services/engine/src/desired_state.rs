@@ -13,8 +13,8 @@ use muster_types::{ClusterName, GroupName, NodeName};
 
 use crate::compile::OtherAddresses;
 use crate::compile::files::Files;
+use crate::compile::sections::vpn::{self, VpnSection};
 use crate::compile::{BackupTarget, Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
-use crate::members::vpn::{self, VpnSection};
 
 /// The nodes that should exist, with the configuration of each. Implemented by compiled files, and by simpler types in tests.
 pub trait DesiredState: Send + Sync {

@@ -6,7 +6,7 @@ use muster_provider::ProviderError;
 use muster_store::{Lease, StoreError};
 use muster_types::{ClusterName, NodeName, Timestamp, fold_names};
 
-use crate::recovery::lineage::NewerOwner;
+use crate::records::lineage::NewerOwner;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
@@ -161,6 +161,12 @@ impl EngineError {
             Self::Provider { source, .. } if source.is_temporary() => 69,
             _ => 1,
         }
+    }
+
+    /// For `map_err` on a call to a provider.
+    pub(crate) fn provider(provider: &str, operation: &'static str) -> impl FnOnce(ProviderError) -> Self + use<> {
+        let provider = provider.to_owned();
+        move |source| Self::Provider { provider, operation, source: Box::new(source) }
     }
 
     pub(crate) fn store(operation: &'static str) -> impl FnOnce(StoreError) -> Self {

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::certificates::NodeCertificates;
+use crate::records::certificates::NodeCertificates;
 
 /// Why a request to an agent failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -25,7 +25,7 @@ use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
-use crate::certificates::NodeCertificates;
+use crate::records::certificates::NodeCertificates;
 use crate::{EngineError, Limits, Redactor};
 
 /// Longer lines of a command's output are split.

@@ -4,8 +4,9 @@ use muster_api::certificates::{CERTIFICATES, INSTALLED_TRUST, InstalledCertifica
 use muster_pki::named::{CaError, trust_digest};
 use muster_types::Timestamp;
 
-use super::{CertificateError, NodeCertificates, need};
+use super::{CertificateError, need};
 use crate::AgentLink;
+use crate::records::certificates::NodeCertificates;
 
 impl NodeCertificates {
     /// Returns the names of the CAs that the node trusts, and that the state lacks. Changes nothing on the node.

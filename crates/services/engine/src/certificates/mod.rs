@@ -3,10 +3,8 @@
 //! None of this needs the lease. A node is observed before the store is read, and refuses an order if it has changed since: so
 //! an older revocation list never replaces a newer one.
 
-mod declared;
 mod learning;
 mod need;
-pub(crate) mod provide;
 
 use muster_api::certificates::{
     CERTIFICATE_REQUEST, CERTIFICATES, CertificateDefinition, CertificateOrder, CertificateUse, INSTALL_CERTIFICATES,
@@ -15,7 +13,7 @@ use muster_api::certificates::{
 use muster_pki::named::{CaError, Holder, NamedCa, PublicKey, Record, Request};
 use muster_types::{ClientToken, NodeName, SignedDuration, Timestamp};
 
-pub use declared::{Declared, NodeCertificates, SANDBOX_COPY};
+pub use crate::records::certificates::{Declared, NodeCertificates, SANDBOX_COPY};
 pub use need::Need;
 
 use crate::{AgentLink, LinkError};

@@ -22,7 +22,7 @@ pub enum Need {
 
 impl Need {
     /// `record`: what the CA knows of the installed certificate.
-    pub(super) fn of(
+    pub(crate) fn of(
         wanted: &CertificateDefinition,
         installed: Option<&InstalledCertificate>,
         (ca, record): (&NamedCa, Option<&Record>),

@@ -1,6 +1,6 @@
 //! Defines the configuration of an engine.
 
-pub(crate) mod limits;
+pub(crate) mod clock;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::Limits;
 use crate::agents::link::AgentLinks;
 use crate::compile::redact::Redactor;
-use crate::lease::Clock;
+use crate::config::clock::Clock;
 use crate::providers::Providers;
 
 /// The components and settings of an engine.

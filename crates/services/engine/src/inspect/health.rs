@@ -11,9 +11,8 @@ use muster_provider::{Machine, MachineState, Repair};
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, Phase};
 
-use crate::agents::link::LinkError;
-use crate::agents::link::Replies;
-use crate::events::Emitter;
+use crate::agents::link::{LinkError, Replies};
+use crate::engine::events::Emitter;
 use crate::inspect::held_data::{is_lost, only_copies};
 use crate::inspect::observe::{Available, has_volumes, observe_available};
 use crate::inspect::peer_reports::peer_reports;

@@ -1,8 +1,7 @@
-//! Observes the current state: machines, agents, health, and changes since a plan was made.
+//! Observes the current state: machines, agents, health and data.
 
 pub(crate) mod affected;
 pub(crate) mod connectivity;
-mod excused;
 pub(crate) mod facts;
 pub(crate) mod foreign_data;
 pub(crate) mod health;
@@ -13,10 +12,6 @@ pub(crate) mod made_from;
 pub(crate) mod observe;
 pub(crate) mod ownership;
 pub(crate) mod peer_reports;
-pub(crate) mod preconditions;
 pub(crate) mod preflight;
-pub(crate) mod previews;
 pub(crate) mod probes;
 pub(crate) mod protection;
-pub(crate) mod survey;
-pub(crate) mod systems;

@@ -326,3 +326,8 @@ impl Observation {
 fn group_of(machine: &Machine) -> Option<GroupName> {
     GroupName::new(machine.tags.get(GROUP_TAG)?.clone()).ok()
 }
+
+/// The open intent that removes a machine, if any.
+pub(crate) fn open_removal<'a>(open: &'a [Intent], machine: &MachineId) -> Option<&'a Intent> {
+    open.iter().find(|intent| intent.action == IntentAction::Remove && intent.machine.as_ref() == Some(machine))
+}

@@ -6,10 +6,11 @@ use muster_api::EventBody;
 use muster_provider::Machine;
 use muster_types::{ClusterName, Generation, NodeName, SignedDuration, Timestamp};
 
-use crate::EngineError;
 use crate::agents::link::Replies;
 use crate::config::EngineConfig;
 use crate::members::rings::{names, views};
+use crate::records::lineage::NewerOwner;
+use crate::{Engine, EngineError};
 
 /// On machines in clouds: the generation at the last takeover. Unlike an agent, it can be read while the machine is stopped.
 pub(crate) const GENERATION_TAG: &str = "muster.generation";
@@ -51,4 +52,14 @@ pub(crate) async fn unrecorded_members(
         }
     }
     Ok(members)
+}
+
+impl Engine {
+    pub(crate) fn unknown_run(
+        &self,
+        cluster: &ClusterName,
+        replies: &Replies,
+    ) -> Result<Option<NewerOwner>, EngineError> {
+        NewerOwner::by_run(&*self.config.store, cluster, replies).map_err(EngineError::store("read the earlier runs"))
+    }
 }

@@ -5,32 +5,18 @@ use std::collections::BTreeMap;
 
 use muster_api::EventBody;
 use muster_plan::{Plan, Verb};
-use muster_provider::{Finding, MachineBatch, Publication, Verdict};
+use muster_provider::{Finding, MachineBatch, Verdict};
 use muster_types::{GroupName, NodeName};
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
-use crate::desired_state::DesiredState;
 use crate::inspect::connectivity;
-use crate::inspect::observe::GROUP_TAG;
 use crate::providers::{Providers, SelectedProvider};
 
 /// The start of 2025, in seconds since 1970; this program is newer. A machine without a clock battery starts with an earlier
 /// date, and certificates that it issues would have expired as soon as its clock is set.
 const CLOCK_AT_LEAST: i64 = 1_735_689_600;
-
-/// Checks everything that can fail in advance, before anything is created. Returns the events that report it.
-pub(crate) async fn check(
-    config: &EngineConfig,
-    desired_state: &dyn DesiredState,
-    plan: &Plan,
-    desired: &[DesiredNode],
-) -> Result<Vec<EventBody>, EngineError> {
-    let report = check_capacity(config, plan, desired, desired_state.vpn().map(|vpn| vpn.hub).as_ref()).await?;
-    publish(config, &desired_state.publications(), desired).await?;
-    Ok(report)
-}
 
 /// Checks the clock and the networks, and asks the providers whether they have room. Running machines count with their actual
 /// usage.
@@ -74,49 +60,6 @@ fn event(provider: &str, finding: Finding) -> EventBody {
     }
     let parts: Vec<String> = [Some(found), costs, remedy].into_iter().flatten().collect();
     EventBody::Warning { node: None, message: format!("{provider}: {topic}: {}", parts.join("; ")) }
-}
-
-/// Publishes ports before the first node exists, so that a port that is in use is reported at once.
-pub(crate) async fn publish(
-    config: &EngineConfig,
-    ports: &[Publication],
-    desired: &[DesiredNode],
-) -> Result<(), EngineError> {
-    let first = config.providers.name();
-    let provider_of = |port: &Publication| {
-        let group = port.tags.get(GROUP_TAG).map(String::as_str);
-        let node = desired.iter().find(|node| group == Some(node.name.group().as_str()));
-        node.map_or(first, |node| node.provider.as_str())
-    };
-    let mut waiting: Vec<SelectedProvider> =
-        config.providers.each().filter(|provider| is_selected(config, provider, desired)).collect();
-    for provider in &waiting {
-        let Some(account) = provider.capabilities().account else { continue };
-        account.confirm_credentials().await.map_err(|source| EngineError::Provider {
-            provider: provider.name().to_owned(),
-            operation: "check the account",
-            source: Box::new(source),
-        })?;
-    }
-    // A port can be opened only after the provider that had it before has closed it, so each has a second try.
-    for is_last in [!config.providers.are_several(), true] {
-        for provider in std::mem::take(&mut waiting) {
-            let own: Vec<Publication> =
-                ports.iter().filter(|port| provider_of(port) == provider.name()).cloned().collect();
-            match provider.publish(&own).await {
-                Err(source) if is_last => {
-                    return Err(EngineError::Provider {
-                        provider: provider.name().to_owned(),
-                        operation: "publish the ports of the file",
-                        source: Box::new(source),
-                    });
-                }
-                Err(_) => waiting.push(provider),
-                Ok(()) => {}
-            }
-        }
-    }
-    Ok(())
 }
 
 /// A run that selects only some nodes does not need the providers of the others to answer.

@@ -1,7 +1,5 @@
-//! Tracks the member list of a run, which templates use, and propagates changes to the nodes.
+//! Tracks the member list of a run, which templates use, and finds the rings of the gossip.
 
 pub(crate) mod rings;
-pub(crate) mod seeds;
 pub(crate) mod state;
 pub(crate) mod versions;
-pub mod vpn;

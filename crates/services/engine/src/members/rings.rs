@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use muster_api::View;
+use muster_api::{GossipConfig, View};
 use muster_types::{NodeName, NodeSet};
 
 use crate::agents::link::Replies;
@@ -47,6 +47,17 @@ pub(crate) fn separated<'a>(views: &[(&'a NodeName, &View)]) -> BTreeSet<&'a Nod
     let alone: BTreeSet<_> = views.iter().filter(|(_, view)| view.alone.is_some()).map(|(node, _)| *node).collect();
     rings.sort_by_cached_key(|ring| std::cmp::Reverse(ring.difference(&alone).count()));
     rings.into_iter().skip(1).flatten().collect()
+}
+
+/// Why a node has to join the gossip again, if so. `None` also for an agent that does not support the gossip.
+pub(crate) fn is_missing(view: Option<&View>, wanted: &GossipConfig) -> Option<&'static str> {
+    match &view?.place {
+        None => Some("it has not joined the gossip yet"),
+        Some(place) if place.tags != wanted.tags => Some("its tags have changed"),
+        Some(place) if place != wanted => Some("the gossip ports have changed"),
+        Some(_) if view?.alone.is_some() => Some("it finds no other node"),
+        Some(_) => None,
+    }
 }
 
 #[cfg(test)]

@@ -10,16 +10,16 @@ use tokio::time::Instant;
 use crate::agents::link::AgentLink;
 use crate::compile::{Members, Rendered};
 use crate::members::versions::Version;
+use crate::node::checks::gate::Gate;
 use crate::node::configure::{self, Reloads, apply};
 use crate::node::context::NodeRun;
-use crate::node::executed_commands::{Rendering, record_ran_as};
+use crate::node::restore::NodeRestore;
 use crate::node::volumes::presence;
 use crate::node::{checks, owner_tasks, turns};
 use crate::planning::change_rules::finding::Finding;
-use crate::planning::change_rules::gate::Gate;
-use crate::resources::backups::restore::NodeRestore;
+use crate::planning::edits::executed_commands::{Rendering, record_ran_as};
+use crate::rollout::turns::TurnGuard;
 use crate::run::fault::Stop;
-use crate::run::turns::TurnGuard;
 use crate::stored;
 
 /// A document that its node is ready to apply.

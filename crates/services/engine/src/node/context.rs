@@ -10,20 +10,20 @@ use muster_plan::{Action, Plan, Verb};
 use muster_provider::{Machine, MachineState};
 use muster_spec::OnFailure;
 use muster_store::{Drained, Intent, IntentAction, NodeRecord};
-use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
+use muster_types::{MachineId, NodeName, Phase, Timestamp};
 use tokio::sync::watch;
 
 use crate::EngineError;
+use crate::agents::link::AgentLink;
 use crate::compile::DesiredNode;
+use crate::inspect::health_checks::remark;
 use crate::inspect::observe::{Observation, has_volumes};
 use crate::inspect::protection;
+use crate::providers::token::new_token;
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 use crate::run::retry::Tries;
-
-use crate::agents::link::AgentLink;
-use crate::inspect::health_checks::remark;
 
 /// The inputs of a node's task.
 pub(crate) struct NodePart<'a> {
@@ -406,11 +406,6 @@ fn is_protected(run: &Run<'_>, desired: &DesiredNode, record: &NodeRecord) -> bo
         protection::is_protected(record, desired) || !protection::may_replace_failed(desired, &run.config.policy);
     let holds_data = stays && has_existed || has_volumes(record);
     holds_data && !run.config.policy.allow_destroy.contains(&desired.name)
-}
-
-/// Returns a unique token of 128 random bits.
-pub(crate) fn new_token() -> ClientToken {
-    ClientToken::new(format!("{:032x}", rand::random::<u128>()))
 }
 
 pub(crate) fn word(action: IntentAction) -> &'static str {

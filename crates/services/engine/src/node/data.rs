@@ -13,9 +13,9 @@ use crate::inspect::foreign_data::{find, host_of, places, unclaimed};
 use crate::inspect::held_data::{claims_of, has_survived, own_claim};
 use crate::inspect::observe::volumes_of;
 use crate::inspect::protection::{is_protected, left_data, lifting};
-use crate::members::vpn::INVITED;
 use crate::node::context::NodeRun;
 use crate::node::{drain, turns};
+use crate::providers::vpn::INVITED;
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
 

@@ -15,8 +15,8 @@ use crate::agents::link::RunEvent;
 use crate::agents::script::{NodeScript, ScriptError};
 use crate::compile::{Hook, HookKind, Members, NodeValues, RenderFault};
 use crate::config::Drain;
+use crate::engine::name_list::some;
 use crate::node::context::NodeRun;
-use crate::node::name_list::some;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 
 /// Why a hook runs; it gets the name in lower case as `MUSTER_REASON`.

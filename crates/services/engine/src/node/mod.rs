@@ -1,5 +1,6 @@
 //! Offers the steps that a run takes on one node, from its planned action until it is ready, removed, or failed with a reason.
 
+mod certificates;
 pub(crate) mod change;
 pub(crate) mod checks;
 pub(crate) mod configure;
@@ -7,19 +8,16 @@ mod content;
 pub(crate) mod context;
 pub(crate) mod data;
 pub(crate) mod drain;
-pub(crate) mod executed_commands;
+pub(crate) mod endings;
 pub(crate) mod from_owner;
 pub(crate) mod join;
 pub(crate) mod machine;
-pub(crate) mod name_list;
 pub(crate) mod outcome;
 pub(crate) mod owner_tasks;
 pub(crate) mod reconfigure;
-pub(crate) mod removal;
-pub(crate) mod resize;
+mod restore;
 pub(crate) mod trial;
 pub(crate) mod turns;
-pub(crate) mod unlisted;
 pub(crate) mod volumes;
 
 use std::time::Duration;
@@ -29,10 +27,10 @@ use muster_store::IntentAction;
 use muster_types::{Phase, Timestamp};
 
 use crate::EngineError;
+use crate::node::checks::gate;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
-use crate::planning::change_rules::gate;
-use crate::report::causes::ways_around;
+use crate::planning::wording::ways_around;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 
@@ -41,7 +39,7 @@ pub(crate) async fn begin(node: &mut NodeRun<'_>) -> Result<(), EngineError> {
     data::update_protection(node).await?;
     for extra in std::mem::take(&mut node.extras) {
         let Some(machine) = &extra.machine else { continue };
-        match removal::remove_machine(node, machine).await {
+        match machine::removal::remove_machine(node, machine).await {
             Ok(intent) => node.finish_unrelated(&intent).await?,
             Err(Stop::Run(error)) => return Err(*error),
             Err(Stop::Node(fault)) => {
@@ -96,7 +94,7 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
 
 /// Returns the node's result if it is not removed.
 pub(crate) async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, EngineError> {
-    match removal::remove(node).await {
+    match machine::removal::remove(node).await {
         Ok(()) => Ok(None),
         Err(Stop::Run(error)) => Err(*error),
         Err(Stop::Node(fault)) => {
@@ -139,7 +137,7 @@ pub(crate) async fn set_up(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), Sto
     match verb {
         Verb::Replace => {
             drain::drain(node, Reason::Replace).await?;
-            removal::remove_for_replacement(node).await?;
+            machine::removal::remove_for_replacement(node).await?;
             machine::create(node).await?;
         }
         Verb::Create => machine::create(node).await?,
@@ -147,11 +145,11 @@ pub(crate) async fn set_up(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), Sto
         Verb::Configure | Verb::Keep | Verb::Remove => machine::use_existing(node).await?,
     }
     join::join(node).await?;
-    Box::pin(crate::endings::provide(node)).await?;
+    Box::pin(crate::node::endings::provide(node)).await?;
     Box::pin(volumes::provide_volumes(node)).await?;
     reconfigure::wait_until_listed(node).await?;
     Box::pin(data::claim_data(node)).await?;
-    Box::pin(crate::certificates::provide::provide(node)).await
+    Box::pin(crate::node::certificates::provide(node)).await
 }
 
 /// The steps after the configuration has passed its checks.
@@ -177,7 +175,7 @@ fn use_assigned_machine(node: &mut NodeRun<'_>, verb: Verb) {
 /// Completes open intents of earlier runs that this run does not continue.
 async fn complete_open_intents(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), Stop> {
     if verb != Verb::Create {
-        unlisted::undo_unseen_creates(node).await?;
+        machine::unlisted::undo_unseen_creates(node).await?;
     }
     let mut begun = std::mem::take(&mut node.open).into_iter();
     while let Some(intent) = begun.next() {
@@ -193,7 +191,7 @@ async fn complete_open_intents(node: &mut NodeRun<'_>, verb: Verb) -> Result<(),
             continue;
         }
         let ended = match intent.action {
-            IntentAction::Create => unlisted::undo_create(node, &intent).await,
+            IntentAction::Create => machine::unlisted::undo_create(node, &intent).await,
             _ => node.finish(&intent).await.map_err(Stop::from),
         };
         if let Err(stop) = ended {

@@ -5,9 +5,9 @@ use muster_types::{Phase, Redacted};
 
 use crate::agents::script::{NodeScript, Output, ScriptError, VALUE_BYTES_MAX};
 use crate::compile::{Hook, HookKind, NodeValues, OwnerTask};
-use crate::node::context::{NodeRun, new_token};
-use crate::node::drain;
-use crate::node::drain::Reason;
+use crate::node::context::NodeRun;
+use crate::node::drain::{self, Reason};
+use crate::providers::token::new_token;
 use crate::run::fault::{Fault, Stop};
 
 /// Gives a new machine its id, before other nodes are rendered with it.

@@ -5,13 +5,13 @@ use muster_types::{NodeName, Phase};
 
 use crate::compile::Rendered;
 use crate::config::Drain;
+use crate::engine::name_list::some;
 use crate::members::versions::FollowerFailed;
-use crate::node::configure::Reloads;
+use crate::node::checks::{self, gate};
+use crate::node::configure::{self, Reloads};
 use crate::node::context::NodeRun;
-use crate::node::name_list::some;
+use crate::node::owner_tasks;
 use crate::node::volumes::presence;
-use crate::node::{checks, configure, owner_tasks};
-use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, Stop};
 use crate::stored;
 

@@ -7,9 +7,9 @@ use muster_plan::{Turn, Verb};
 use muster_types::NodeName;
 use muster_types::Phase;
 
+use crate::engine::name_list::some;
 use crate::node::context::NodeRun;
-use crate::node::name_list::some;
-use crate::run::turns::TurnGuard;
+use crate::rollout::turns::TurnGuard;
 
 /// The turns that a node holds during its whole action.
 #[derive(Default)]

@@ -1,15 +1,24 @@
-//! Makes a plan from what was observed. Pure.
+//! Makes a plan from what was observed, and decides its refusals. Changes nothing.
 
 pub(crate) mod change_rules;
 pub(crate) mod edits;
 pub(crate) mod extent;
+mod facts;
 pub(crate) mod handovers;
+pub(crate) mod hazards;
 pub(crate) mod moves;
+mod nodes;
+pub(crate) mod orders;
 pub(crate) mod overrides;
+pub(crate) mod preconditions;
 pub(crate) mod prepared;
-pub(crate) mod removal;
 pub(crate) mod removed_rights;
+pub(crate) mod rolled_back;
 pub(crate) mod rollout;
+pub(crate) mod systems;
+pub(crate) mod term;
+pub(crate) mod upgrades;
+pub(crate) mod vpn;
 pub(crate) mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +30,13 @@ use muster_types::NodeName;
 
 use crate::compile::DesiredNode;
 use crate::inspect::affected::concerned;
-use crate::inspect::facts::{FactInputs, facts, forget_left, leaving, members};
-use crate::inspect::made_from::is_as_wanted;
+use crate::inspect::facts::{leaving, members};
+use crate::inspect::made_from::{describe, is_as_wanted, other_size};
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
-use crate::node::resize::{describe, other_size};
+use crate::planning::facts::{FactInputs, facts, forget_left};
 use crate::planning::overrides::Overrides;
-use crate::run::rollback::RolledBack;
+use crate::planning::rolled_back::RolledBack;
 use crate::{DesiredState, EngineError};
 
 /// How to plan.

@@ -6,7 +6,7 @@ use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName};
 
 use crate::planning::extent::Extent;
-use crate::resources::expiry::term::WantedExpiry;
+use crate::planning::term::WantedExpiry;
 
 /// Recorded with the first step of the run that applies them, so that a later run chooses the same nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -13,21 +13,21 @@ use crate::agents::link::Replies;
 use crate::compile::{Compiled, DesiredNode, OtherAddresses};
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
-use crate::members::vpn::plan::VpnPlan;
 use crate::planning::change_rules::finding::Finding;
 use crate::planning::change_rules::together::Together;
 use crate::planning::edits::Edits;
 use crate::planning::moves::Moves;
+use crate::planning::orders::{Closings, Orders};
 use crate::planning::overrides::Overrides;
 use crate::planning::rollout::RolloutPlan;
-use crate::recovery::lineage::NewerOwner;
-use crate::resources::orders::Orders;
+use crate::planning::vpn::VpnPlan;
+use crate::records::lineage::NewerOwner;
 
 /// A plan with the orders for its entries. `Engine::up` consumes it.
 pub struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its entries besides the nodes.
-    pub(crate) orders: Vec<Box<dyn Orders>>,
+    pub(crate) orders: Vec<Orders>,
     pub(crate) rollout: Box<RolloutPlan>,
     pub(crate) vpn: VpnPlan,
     pub(crate) desired: Vec<DesiredNode>,
@@ -123,5 +123,19 @@ impl fmt::Display for Prepared {
 impl fmt::Debug for Prepared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Prepared").field("plan", &self.plan).finish_non_exhaustive()
+    }
+}
+
+impl Prepared {
+    /// Takes the removals of rules out of a run in which nodes enter or leave a VPN.
+    pub fn defer_closings(&mut self) -> Closings {
+        let mut closings = Closings::default();
+        let is_ending = self.vpn.is_used() && self.vpn.wanted.is_none();
+        if is_ending || self.desired.iter().any(|node| self.vpn.moves(&self.observation, &node.name)) {
+            for orders in &mut self.orders {
+                orders.move_closings(&mut closings);
+            }
+        }
+        closings
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use muster_plan::{Action, Plan, Verb};
+use muster_provider::{Machine, UNREACHABLE_TAG};
 use muster_store::Reading;
-use muster_types::NodeName;
+use muster_types::{ClusterName, NodeName};
 
 use crate::{DesiredState, EngineConfig, Prepared};
 
@@ -38,5 +39,12 @@ pub(crate) fn with_host_names(plan: Plan, file: &Reading, current: &Reading) -> 
     plan.with_host_names(|action| {
         let reading = if action.verb == Verb::Remove { current } else { file };
         reading.host_of(&action.node).map(str::to_owned)
+    })
+}
+
+/// How the other nodes can be changed, if the host of this one does not answer.
+pub(crate) fn ways_around(cluster: &ClusterName, node: &NodeName, machine: &Machine) -> Option<String> {
+    machine.tags.contains_key(UNREACHABLE_TAG).then(|| {
+        format!("if it stays off, run `muster node away {node} -c {cluster}`, or leave it out with `--limit '!{node}'`")
     })
 }

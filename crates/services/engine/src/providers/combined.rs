@@ -12,7 +12,7 @@ use muster_types::MachineId;
 
 use super::dialer::ClusterDialer;
 use super::{Providers, SelectedProvider};
-use crate::members::vpn::dialer::VpnDialer;
+use crate::providers::vpn::dialer::VpnDialer;
 
 impl Providers {
     pub async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {

@@ -3,11 +3,13 @@
 //! Ids of machines are unique in a cluster. Those of its first provider are the provider's own ids. Those of further providers
 //! start with the provider's name, as in `docker://3f2a`.
 
-pub(crate) mod audit;
 mod combined;
 mod dialer;
 pub(crate) mod node_tag;
 mod selected;
+pub(crate) mod token;
+pub(crate) mod volume_node;
+pub mod vpn;
 
 pub use selected::SelectedProvider;
 
@@ -24,7 +26,7 @@ use muster_types::MachineId;
 use parking_lot::Mutex;
 
 use crate::EngineError;
-use crate::members::vpn::Vpn;
+use crate::providers::vpn::Vpn;
 
 /// Separates the name of a provider from its own id of a machine.
 const SEPARATOR: &str = "://";

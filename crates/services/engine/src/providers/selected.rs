@@ -10,14 +10,14 @@ use muster_provider::{
 use muster_types::{ClientToken, MachineId};
 
 use super::{Call, Providers};
-use crate::members::vpn::Vpn;
+use crate::providers::vpn::{INVITED, Vpn};
 
 type Answer<T> = Result<T, ProviderError>;
 
 /// One provider of a cluster. Its methods take and return the ids that machines have in the cluster.
 #[derive(Clone)]
 pub struct SelectedProvider {
-    pub(super) all: Providers,
+    pub(crate) all: Providers,
     pub(super) index: usize,
 }
 
@@ -196,4 +196,12 @@ fn named(error: ProviderError, id: &MachineId) -> ProviderError {
 
 fn unsupported(operation: &'static str, id: &MachineId) -> ProviderError {
     ProviderError::permanent(operation, "this provider does not support it").machine(id)
+}
+
+impl SelectedProvider {
+    /// Whether its machines and their networks outlive the cluster.
+    pub fn keeps_machines(&self) -> bool {
+        let capabilities = self.capabilities();
+        capabilities.existing_hosts.is_some() || capabilities.network_boot.is_some() || self.name() == INVITED
+    }
 }

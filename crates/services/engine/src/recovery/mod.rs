@@ -2,8 +2,6 @@
 //! commands of recipes have run.
 
 mod alignment;
-pub mod endings;
-pub mod lineage;
 pub mod missed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +13,7 @@ use muster_types::{NodeName, Phase, Redacted};
 
 use crate::agents::script::{NodeScript, Output};
 use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues};
-use crate::node::context::new_token;
+use crate::providers::token::new_token;
 use crate::{Engine, EngineError, stored};
 use alignment::{Texts, align};
 

@@ -1,8 +1,7 @@
 //! Finds causes that lie outside a node, or that its checks name. Pure.
 
 use muster_api::{Condition, HealthState, NodeStatus, check_text};
-use muster_provider::{Machine, UNREACHABLE_TAG};
-use muster_types::{ClusterName, NodeName, Phase, ResourceKind};
+use muster_types::{ClusterName, Phase, ResourceKind};
 
 use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
@@ -11,13 +10,6 @@ use crate::inspect::held_data::missing_data;
 
 /// A cause and its remedy.
 type Found = Option<(String, String)>;
-
-/// How the other nodes can be changed, if the host of this one does not answer.
-pub(crate) fn ways_around(cluster: &ClusterName, node: &NodeName, machine: &Machine) -> Option<String> {
-    machine.tags.contains_key(UNREACHABLE_TAG).then(|| {
-        format!("if it stays off, run `muster node away {node} -c {cluster}`, or leave it out with `--limit '!{node}'`")
-    })
-}
 
 pub(super) fn failing(node: &NodeStatus) -> &[String] {
     let health = node.health.as_ref().filter(|_| matches!(node.phase, Phase::Failed | Phase::Checking));

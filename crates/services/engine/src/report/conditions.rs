@@ -8,7 +8,7 @@ use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp, fold_n
 
 use crate::agents::link::{LinkError, Replies};
 use crate::inspect::facts::Reports;
-use crate::recovery::lineage::NewerOwner;
+use crate::records::lineage::NewerOwner;
 use crate::report::explain::diagnose;
 
 const WARNINGS_SHOWN_MAX: usize = 4;

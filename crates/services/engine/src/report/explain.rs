@@ -16,7 +16,7 @@ use crate::inspect::facts::{Reports, agents, ask_agents, query_agents};
 use crate::inspect::health_checks::remark;
 use crate::inspect::observe::observe_available;
 use crate::inspect::peer_reports::peer_reports;
-use crate::planning::recorded_nodes;
+use crate::planning::{recorded_nodes, wording};
 use crate::report::causes;
 use crate::{Engine, EngineError};
 
@@ -287,7 +287,7 @@ fn likely_cause_and_remedy(node: &str, known: &Known<'_>) -> (String, String) {
     };
     let was_stopped = machine.state == MachineState::Stopped && record.phase == Phase::Stopped;
     if let Some(diagnosis) = machine.diagnosis.as_ref().filter(|_| !was_stopped) {
-        let other = causes::ways_around(&record.cluster, &record.name, machine).map(|ways| format!("; {ways}"));
+        let other = wording::ways_around(&record.cluster, &record.name, machine).map(|ways| format!("; {ways}"));
         return found(&diagnosis.cause, format!("{}{}", diagnosis.remedy, other.unwrap_or_default()));
     }
     match machine.state {

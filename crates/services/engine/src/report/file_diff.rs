@@ -10,11 +10,10 @@ use similar::TextDiff;
 
 use super::literal_secrets::{has_private_key, mask, names_secret};
 use crate::Redactor;
+use crate::planning::hazards::readable_files::{MODE_DEFAULT, READABLE_BY_ALL};
 
 /// Larger files are not read completely.
 const BYTES_MAX: usize = FoundFile::BYTES_MAX;
-pub(super) const MODE_DEFAULT: u32 = 0o644;
-pub(super) const READABLE_BY_ALL: u32 = 0o004;
 /// After this time, the result is correct but may be longer than necessary.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 const UNKNOWN: &str = "<known later>";

@@ -13,10 +13,10 @@ use super::literal_secrets::mask;
 use crate::compile::DesiredNode;
 use crate::content::Contents;
 use crate::inspect::foreign_data::host_of;
-use crate::inspect::previews::manifests;
-use crate::inspect::previews::respondent::Respondent;
 use crate::planning::edits::PlannedEdit;
 use crate::planning::edits::answer::findings;
+use crate::planning::edits::previews::manifests;
+use crate::planning::edits::previews::respondent::Respondent;
 use crate::{DesiredState, EngineConfig, Prepared};
 
 const NOT_JOINED: &str = "their content depends on nodes that have not joined yet";

@@ -13,6 +13,7 @@ use muster_types::{ClusterName, NodeName, Phase, Timestamp};
 use crate::agents::link::{Agents, Replies};
 use crate::compile::Compiled;
 use crate::desired_state::DesiredState;
+use crate::execute::expiry;
 use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DISPLAY, diagnose, is_starting, remark, should_pass};
 use crate::inspect::held_data::missing_data;
@@ -20,12 +21,12 @@ use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
 use crate::planning::recorded_nodes;
-use crate::recovery::lineage::NewerOwner;
+use crate::records::lineage::NewerOwner;
 use crate::report::last_run::{LastRun, last_run};
 use crate::report::{causes, conditions, machine};
 use crate::resources::resource::HealthInputs;
 use crate::resources::{self, volumes};
-use crate::{Engine, EngineError, expiry};
+use crate::{Engine, EngineError};
 
 /// The slower observations that a status includes.
 #[derive(Debug, Clone, Copy)]

@@ -4,31 +4,30 @@
 
 mod access;
 pub mod backups;
-mod boot;
+pub(crate) mod boot;
 mod checks;
-mod closings;
-mod cloud;
+pub(crate) mod cloud;
 pub(crate) mod configuration;
 mod data;
 pub(crate) mod expiry;
-mod firewall;
+pub(crate) mod firewall;
 pub(crate) mod kind;
 mod networks;
-pub(crate) mod orders;
 mod port_filters;
+pub(crate) mod removal;
 pub(crate) mod resource;
-pub(crate) mod reverted_ports;
 pub(crate) mod volumes;
-mod vpn;
+pub(crate) mod vpn;
+mod whole_plan;
 
 use futures_util::future::join_all;
 use muster_api::Condition;
 use muster_plan::ResourceChange;
 
 use crate::inspect::observe::current_hosts;
-use crate::inspect::{images, systems};
+use crate::planning::hazards::images;
 use crate::planning::prepared::Prepared;
-use crate::planning::{moves, wording};
+use crate::planning::{moves, systems, wording};
 use crate::{DesiredState, Engine, EngineError};
 use kind::Kind;
 use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs, WithNodes};

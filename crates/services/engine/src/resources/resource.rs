@@ -9,13 +9,11 @@ use muster_plan::{CloudSummary, Plan, ResourceChange};
 use muster_store::NodeRecord;
 use muster_types::NodeName;
 
-use super::orders::Orders;
 use crate::agents::link::Replies;
 use crate::compile::{Compiled, DesiredNode};
 use crate::inspect::observe::Observation;
-use crate::members::vpn::INVITED;
+use crate::planning::orders::Orders;
 use crate::planning::prepared::Prepared;
-use crate::providers::SelectedProvider;
 use crate::{DesiredState, Engine, EngineConfig, EngineError};
 
 /// One kind of resource, in the layer that carries out its changes. No method changes anything: only the orders of a plan do.
@@ -125,7 +123,7 @@ pub(super) struct ResourcePlan {
     pub(super) lasting_warnings: Vec<String>,
     pub(super) clouds: Vec<CloudSummary>,
     /// `None` for a kind whose entries the steps of nodes carry out.
-    pub(super) orders: Option<Box<dyn Orders>>,
+    pub(super) orders: Option<Orders>,
 }
 
 #[derive(Clone, Copy)]
@@ -153,14 +151,6 @@ pub(crate) struct HealthInputs<'a> {
     pub(crate) file: Option<&'a Compiled>,
     /// The nodes of that file, if their firewalls are to be read.
     pub(crate) firewalls_of: &'a [DesiredNode],
-}
-
-impl SelectedProvider {
-    /// Whether its machines and their networks outlive the cluster.
-    pub fn keeps_machines(&self) -> bool {
-        let capabilities = self.capabilities();
-        capabilities.existing_hosts.is_some() || capabilities.network_boot.is_some() || self.name() == INVITED
-    }
 }
 
 impl ResourcePlan {

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use crate::EngineError;
 use crate::config::EngineConfig;
+use crate::engine::lease::LeaseGuard;
 use crate::inspect::observe::CLUSTER_TAG;
-use crate::lease::LeaseGuard;
 use crate::providers::{Providers, SelectedProvider};
 use crate::run::fault::Stop;
 use crate::run::{ProviderCall, Run, ask};

@@ -1,25 +1,16 @@
 //! Defines the shared state of a run, and the function through which all provider calls are made.
 
-pub(crate) mod access;
-pub(crate) mod adopt;
-pub(crate) mod cluster_health;
-pub(crate) mod down;
+pub(crate) mod backups;
 pub(crate) mod fault;
 pub(crate) mod image_builds;
-mod last_round;
 pub(crate) mod machines;
-pub(crate) mod node_operations;
-mod node_task;
 pub(crate) mod outcome;
-pub(crate) mod ownership;
-pub(crate) mod results;
 pub(crate) mod retry;
-pub(crate) mod rollback;
-pub(crate) mod rollout;
+pub(crate) mod revocation;
+mod seeds;
 pub(crate) mod stragglers;
-pub(crate) mod turns;
-pub(crate) mod up;
-pub(crate) mod update;
+pub(crate) mod trial_agent;
+pub(crate) mod tunnels;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -36,21 +27,21 @@ use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
-use crate::events::Emitter;
+use crate::engine::events::Emitter;
+use crate::engine::lease::LeaseGuard;
 use crate::inspect::held_data::{recreated, resuming_groups};
 use crate::inspect::observe::Observation;
 use crate::inspect::ownership::tagged_generation;
 use crate::inspect::protection::protected_without_record;
-use crate::lease::LeaseGuard;
-use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
 use crate::planning::change_rules::together::Together;
+use crate::rollout::turns::SharedTurns;
+use crate::rollout::{Driver, ServiceUpdates};
 use crate::run::fault::{Fault, Stop};
 use crate::run::image_builds::ImageBuilds;
 use crate::run::machines::{MachineLists, MachineSlots};
-use crate::run::rollout::{Driver, ServiceUpdates};
+use crate::run::seeds::SeedNodes;
 use crate::run::stragglers::StragglerDetector;
-use crate::run::turns::SharedTurns;
 
 /// A jump host drops connections from the tenth on that has not logged in yet.
 const LOGINS_MAX: usize = 8;

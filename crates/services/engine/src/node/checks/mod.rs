@@ -1,6 +1,7 @@
 //! Runs the health checks of a new node, the last step before it is ready.
 
 mod external;
+pub(crate) mod gate;
 pub(crate) mod services;
 pub(crate) mod watch;
 

@@ -8,10 +8,10 @@ use muster_failover::{NodeStatus, Query, STATUS_PATH, State};
 use muster_types::Phase;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::agents::trial::ANSWER_LIMIT;
 use crate::node::context::NodeRun;
 use crate::planning::rollout::WatchedService;
 use crate::run::fault::Fault;
+use crate::run::trial_agent::ANSWER_LIMIT;
 
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
 const PAUSE: Duration = Duration::from_millis(250);

@@ -7,13 +7,12 @@ use muster_store::NodeRecord;
 use muster_types::Phase;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::AgentLink;
-use crate::EngineConfig;
-use crate::agents::trial::ANSWER_LIMIT;
 use crate::compile::ExternalChecks;
 use crate::inspect::health_checks::failing_for;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
+use crate::run::trial_agent::ANSWER_LIMIT;
+use crate::{AgentLink, EngineConfig};
 
 /// The step of its faults.
 pub(crate) const STEP: &str = "watch";

@@ -1,6 +1,9 @@
 //! Creates or starts the machine of a node.
 
 pub(crate) mod image;
+pub(crate) mod removal;
+mod resize;
+pub(crate) mod unlisted;
 
 use std::time::Duration;
 
@@ -14,10 +17,11 @@ use crate::EngineError;
 use crate::compile::{NodeValues, OtherAddresses};
 use crate::inspect::observe::{CLUSTER_TAG, GROUP_TAG, MADE_FROM_TAG, NODE_TAG};
 use crate::inspect::ownership::GENERATION_TAG;
-use crate::members::vpn::other_addresses;
-use crate::node::context::{NodeRun, new_token};
-use crate::node::{data, removal, resize};
+use crate::node::context::NodeRun;
+use crate::node::data;
 use crate::providers::SelectedProvider;
+use crate::providers::token::new_token;
+use crate::providers::vpn::other_addresses;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::{ProviderCall, ask};
 
@@ -186,7 +190,7 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
 /// Starts the existing machine.
 pub(crate) async fn start(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let machine = machine_id(node)?;
-    crate::upgrade::node::before_boot(node).await?;
+    crate::node::join::upgrade::before_boot(node).await?;
     let provider = node.run.config.providers.of(&machine);
     let slot = node.run.machine_slots.take(&provider).await;
     node.run.state.coming(node.name());

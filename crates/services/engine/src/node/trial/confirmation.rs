@@ -9,11 +9,11 @@ use muster_types::{MachineId, Phase};
 use tokio::time::{Instant, timeout};
 
 use crate::agents::script::{NodeScript, Output, ScriptError};
-use crate::agents::trial::{ANSWER_LIMIT, TrialAgent};
 use crate::node::context::NodeRun;
 use crate::node::trial::{agent_of, confirm_within};
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
+use crate::run::trial_agent::{ANSWER_LIMIT, TrialAgent};
 
 /// A node that refuses this often has refused for good; one that is silent gets the whole time.
 const REFUSALS_MAX: u32 = 5;

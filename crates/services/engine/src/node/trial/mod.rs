@@ -13,14 +13,14 @@ use tokio::sync::watch;
 
 use crate::EngineError;
 use crate::agents::link::AgentLink;
-use crate::agents::trial::TrialAgent;
 use crate::compile::NodeValues;
 use crate::inspect::foreign_data::host_of;
 use crate::node::context::NodeRun;
 use crate::planning::rollout::Revocation;
-use crate::recovery::missed::revocation::{login_to, send};
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
+use crate::run::revocation::{login_to, send};
+use crate::run::trial_agent::TrialAgent;
 
 /// How often a trial is extended within its time.
 const EXTENSIONS: u32 = 4;

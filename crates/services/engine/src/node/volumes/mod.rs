@@ -1,7 +1,6 @@
 //! Creates, grows and mounts the volumes of a node before it is configured, so that its recipes can use them.
 #![expect(clippy::disallowed_methods, reason = "these are steps of an approved run")]
 
-pub(crate) mod driver;
 pub(crate) mod presence;
 
 use async_trait::async_trait;
@@ -15,9 +14,9 @@ use crate::EngineError;
 use crate::inspect::observe::volumes_of;
 use crate::node::context::NodeRun;
 use crate::node::data;
+use crate::providers::volume_node::{VolumeError, VolumeNode, VolumeProgress};
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
-use driver::{VolumeError, VolumeNode, VolumeProgress};
 
 struct Events<'a> {
     run: &'a Run<'a>,

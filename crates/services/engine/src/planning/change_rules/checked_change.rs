@@ -28,7 +28,7 @@ pub(crate) struct Before<'a> {
 pub(crate) struct CheckedChange {
     pub(super) old: CloudConfig,
     pub(super) new: CloudConfig,
-    pub(super) origins: Origins,
+    pub(crate) origins: Origins,
     /// The variables of those recipes for which they are known.
     pub(super) old_vars: BTreeMap<String, RecipeVars>,
     /// The recipes with checks that the node has now. Empty unless the edit is a rollback.
@@ -46,7 +46,7 @@ pub(crate) struct CheckedChange {
     /// Whether its last configuration or its health checks have failed.
     pub(crate) is_failing: bool,
     /// Whether no configuration has ever succeeded on the machine.
-    pub(super) is_first: bool,
+    pub(crate) is_first: bool,
 }
 
 pub(super) fn file_of(step: &Step) -> Option<&FileStep> {
@@ -233,7 +233,7 @@ impl CheckedChange {
     }
 
     /// Whether a validator may read a copy that changes. The owner cannot show it one, so the node has to get it first.
-    pub(super) fn validates_copies(&self) -> bool {
+    pub(crate) fn validates_copies(&self) -> bool {
         let owners: BTreeSet<_> = self.running_copies().map(|path| self.origins.recipes.get(path)).collect();
         self.validated_paths().into_iter().any(|path| owners.contains(&self.origins.recipes.get(path)))
     }

@@ -167,7 +167,7 @@ impl Finding {
     }
 
     /// Whether the approved plan has named it. The cause of an unknown result may differ; the text of a risk may not.
-    pub(super) fn is_approved(&self, node: &NodeName, planned: &[ResourceChange]) -> bool {
+    pub(crate) fn is_approved(&self, node: &NodeName, planned: &[ResourceChange]) -> bool {
         let own = self.entry(node);
         let is_same = |other: &ResourceChange| {
             other.node == own.node

@@ -4,11 +4,11 @@
 pub(crate) mod checked_change;
 pub(crate) mod examination;
 pub(crate) mod finding;
-pub(crate) mod gate;
 pub(crate) mod recorded_vars;
 mod script;
 pub(crate) mod sets;
 pub(crate) mod stages;
+pub(super) mod survey;
 pub(crate) mod together;
 
 pub(crate) use script::revert_script;

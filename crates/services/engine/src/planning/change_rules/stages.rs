@@ -9,7 +9,7 @@ use super::checked_change::{CheckedChange, file_of};
 use super::finding::{Finding, Verdict};
 
 /// The ids of the steps that an agent leaves for later.
-pub(super) type Held = BTreeSet<String>;
+pub(crate) type Held = BTreeSet<String>;
 
 fn is_runcmd(step: &Step) -> bool {
     step.purpose() == Purpose::Command
@@ -83,7 +83,7 @@ pub(crate) fn before_reloads(change: &CheckedChange, findings: &[Finding], is_ex
 }
 
 /// The first phase of `files_first`. It ends before the first step that may need another node's new configuration.
-pub(super) fn only_files(change: &CheckedChange) -> Held {
+pub(crate) fn only_files(change: &CheckedChange) -> Held {
     let needs_others =
         |step: &Step| is_runcmd(step) || is_final(step) || step.purpose() == Purpose::Mount && change.runs(step);
     let is_first = |step: &Step| matches!(&step.kind, StepKind::Repository(repository) if repository.is_first);

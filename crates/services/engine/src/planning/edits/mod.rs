@@ -1,8 +1,11 @@
 //! Holds the edit of each node that a plan changes, with the node's preview. All parts of a plan read them here. Pure.
 
+pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod change;
+pub(crate) mod executed_commands;
 pub(crate) mod memo;
+pub(crate) mod previews;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,7 +22,7 @@ use self::answer::{Answer, NodePreview};
 use self::memo::EditMemo;
 use crate::compile::{Members, Rendered};
 use crate::desired_state::DesiredState;
-use crate::node::executed_commands::{Rendering, as_run};
+use crate::planning::edits::executed_commands::{Rendering, as_run};
 
 #[derive(Default)]
 pub(crate) struct Edits {

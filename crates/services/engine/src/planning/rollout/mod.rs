@@ -1,12 +1,14 @@
 //! Plans the rollout of a run: which nodes get an edit on trial, in which order, and what a revert needs.
 
 mod excluded;
+mod excused;
 mod harmless;
 pub(crate) mod notices;
 mod other_nodes;
 pub(crate) mod planner;
 mod repairs;
 pub(crate) mod vpn;
+pub(crate) mod ways_in;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,9 +16,9 @@ use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendere
 use crate::inspect::held_data::resuming_groups;
 use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
+use crate::planning::edits::access::differs;
 use crate::planning::recorded_nodes;
-use crate::resources::reverted_ports::{edited_ways_in, provider_settings};
-use crate::run::access::differs;
+use crate::planning::rollout::ways_in::{edited_ways_in, provider_settings};
 use crate::{DesiredState as _, Engine, Prepared};
 
 /// The files between which a rollout moves.

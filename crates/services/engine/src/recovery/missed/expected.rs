@@ -11,7 +11,7 @@ use muster_types::{NodeName, Phase};
 use super::approval::{Approval, Configuration, risks};
 use super::{Backlog, Missed};
 use crate::compile::Compiled;
-use crate::report::lockouts::may_lock_out;
+use crate::planning::hazards::lockouts::may_lock_out;
 use crate::{DesiredState as _, Engine, Exit, Outcome, Prepared, sources_hash, stored};
 
 /// What each existing node would miss if a run did not reach it.

@@ -25,7 +25,7 @@ pub type Backlog = BTreeMap<NodeName, Missed>;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Missed {
-    machine: MachineId,
+    pub(crate) machine: MachineId,
     /// The hash in the node's record at the time.
     recorded: Option<String>,
     /// The hash from before the rollout that was unfinished on the node at the time.

@@ -1,15 +1,16 @@
 //! Asks a node that has missed a run for its state, and sends it the revocations.
 
-use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply, TrialOrder};
+use muster_api::{OwnerLogin, RevokeRequest, StatusReply, TrialOrder};
 use muster_cloudinit::Withheld;
 use muster_doc::Tree;
 use muster_store::NodeRecord;
 use muster_types::Redacted;
 
 use super::Missed;
-use crate::agents::trial::TrialAgent;
 use crate::compile::Compiled;
-use crate::{Engine, EngineConfig, EngineError, stored};
+use crate::run::revocation::{login_to, login_to_keep, send};
+use crate::run::trial_agent::TrialAgent;
+use crate::{Engine, EngineError, stored};
 
 impl Engine {
     /// `None` if its agent does not answer. Needs no lease.
@@ -82,26 +83,9 @@ pub(crate) fn entry_of(record: &NodeRecord, file: Option<&Compiled>) -> Option<T
     file?.hosts().into_iter().find(|host| host.node.as_ref() == Some(&record.name))?.machine.settings
 }
 
-/// `host`: the node's entry in the file, if it is an existing host.
-pub(crate) async fn login_to(config: &EngineConfig, record: &NodeRecord, host: Option<&Tree>) -> OwnerLogin {
-    let provider = record.machine.as_ref().map(|machine| config.providers.of(machine));
-    let Some(hosts) = provider.as_ref().and_then(|provider| provider.capabilities().existing_hosts) else {
-        return OwnerLogin::None;
-    };
-    let Some(host) = host else { return OwnerLogin::Unknown };
-    match hosts.login_account(host).await {
-        Some(account) => OwnerLogin::Account { name: account.name, key: hosts.accepted_key(host).await },
-        None => OwnerLogin::Unknown,
-    }
-}
-
-/// Returns why some access has not ended.
-pub(crate) async fn send(config: &EngineConfig, record: &NodeRecord, request: &RevokeRequest) -> Vec<String> {
-    let Some(address) = record.addresses.first() else { return vec!["it has no address".to_owned()] };
-    let link = config.links.node(&record.name, *address);
-    match tokio::time::timeout(config.limits.list, link.ask(&REVOKE, request)).await {
-        Ok(Ok(revoked)) => revoked.problems,
-        Ok(Err(error)) => vec![error.to_string()],
-        Err(_) => vec!["no answer in time".to_owned()],
+impl Engine {
+    /// The owner's log-in, with all keys that it may be using.
+    pub async fn login_to_keep(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
+        login_to_keep(&self.config, record, entry_of(record, file).as_ref()).await
     }
 }

@@ -10,8 +10,8 @@ use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, Resourc
 use crate::agents::script::Access;
 use crate::compile::{DesiredNode, HookKind};
 use crate::inspect::foreign_data::{find, host_of};
+use crate::planning::edits::access::differs;
 use crate::planning::prepared::Prepared;
-use crate::run::access::differs;
 use crate::{DesiredState, Engine, EngineError};
 
 pub(super) struct AccessSettings;

@@ -65,35 +65,3 @@ impl Call {
         cause.map(|cause| Message::Failed { key: None, fault: Fault::new(cause.trim_end_matches([':', ' ']), remedy) })
     }
 }
-
-/// Carries out an order in a run, and shows its progress and notices. Returns its other messages, and its first failure.
-pub(super) async fn in_run(
-    run: &crate::run::Run<'_>,
-    node: &muster_types::NodeName,
-    phase: muster_types::Phase,
-    order: &Order,
-) -> (Vec<Message>, Result<(), Fault>) {
-    let Some(address) = run.state.address_of(node) else {
-        return (Vec::new(), Err(Fault::new("it has no address", "run `muster up` again")));
-    };
-    let mut call = Call::start(&*run.config.links.node(node, address), order).await;
-    let (mut others, mut result) = (Vec::new(), Ok(()));
-    while let Some(message) = call.next().await {
-        match message {
-            Message::Progress(text) => run.emitter.phase(node, phase, &text, "").await,
-            Message::Notice(text) => run.emitter.warn(Some(node), text).await,
-            Message::Failed { key, fault } => {
-                let cause = key.map_or(fault.cause.clone(), |key| format!("{key}: {fault}"));
-                result = result.and(Err(Fault { cause, ..fault }));
-            }
-            Message::Prepared { .. }
-            | Message::Backup(_)
-            | Message::Chosen(_)
-            | Message::Secret { .. }
-            | Message::LoadHasBegun => {
-                others.push(message);
-            }
-        }
-    }
-    (others, result)
-}

@@ -1,13 +1,12 @@
 //! Plans and observes the backups of data: their repositories, the backup before an irreversible step, and restores.
 //! The nodes do the work, and their timers need no owner.
 
-mod before_change;
-mod call;
+pub(crate) mod before_change;
+pub(crate) mod call;
 mod conditions;
 mod losses;
-mod record;
-mod repositories;
-pub(crate) mod restore;
+pub(crate) mod record;
+pub(crate) mod repositories;
 mod restore_plan;
 
 use async_trait::async_trait;
@@ -18,9 +17,9 @@ pub use before_change::begins_with_backup;
 pub use call::{Call, status_of};
 pub use record::{restored_defaults, stores_backups, unprepared};
 
-use super::orders::Orders;
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
+use crate::planning::orders::Orders;
 use record::BackupRecord;
 
 pub(super) struct Backups;
@@ -52,7 +51,7 @@ impl<'a> Resource<WithNodes<'a>> for Backups {
 pub(super) fn plan_with_others(
     inputs: PlanInputs<'_>,
     changes: &mut Vec<ResourceChange>,
-) -> Result<Vec<Box<dyn Orders>>, EngineError> {
+) -> Result<Vec<Orders>, EngineError> {
     let before = before_change::plan(inputs, changes);
     Ok(before.into_iter().chain(restore_plan::plan(inputs, changes)?).collect())
 }

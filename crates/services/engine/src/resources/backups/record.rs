@@ -1,6 +1,6 @@
 //! Stores what the owner knows about a cluster's repositories, and the restores that have not finished.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use muster_backup::{Access, Fault, Repository};
 use muster_store::{Store, StoreError};
@@ -8,6 +8,7 @@ use muster_types::{ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::compile::KeptDefaults;
+use crate::planning::orders::PendingRestore;
 use crate::{EngineConfig, EngineError};
 
 /// Among the documents of the cluster.
@@ -15,35 +16,26 @@ const NAME: &str = "data-backups";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::resources) struct BackupRecord {
+pub(crate) struct BackupRecord {
     /// By `key_of`. They stay when the target changes, since it may change back.
-    pub(super) repositories: BTreeMap<String, KnownRepository>,
+    pub(crate) repositories: BTreeMap<String, KnownRepository>,
     /// The pinned keys of SFTP servers, by host and port.
-    pub(super) host_keys: BTreeMap<String, String>,
+    pub(crate) host_keys: BTreeMap<String, String>,
     /// Why the last run could not prepare these nodes.
-    pub(super) failures: BTreeMap<NodeName, Fault>,
-    pub(super) restores: BTreeMap<NodeName, PendingRestore>,
+    pub(crate) failures: BTreeMap<NodeName, Fault>,
+    pub(crate) restores: BTreeMap<NodeName, PendingRestore>,
     /// The values with which the backups of these restores were made, and which the cluster did not have.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) kept_defaults: KeptDefaults,
+    pub(crate) kept_defaults: KeptDefaults,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct KnownRepository {
-    pub(super) id: String,
+pub(crate) struct KnownRepository {
+    pub(crate) id: String,
     /// This state knows nothing of what happened between an earlier backup and this time.
-    pub(super) since: Timestamp,
+    pub(crate) since: Timestamp,
     /// The digest of the group's password at the last preparation.
-    pub(super) password: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct PendingRestore {
-    pub(super) id: String,
-    pub(super) keys: BTreeSet<String>,
-    pub(super) at: Option<Timestamp>,
-    /// Whether the node's data is gone. Then each later run continues the restore, as it does once the node has begun it.
-    pub(super) is_needed: bool,
+    pub(crate) password: String,
 }
 
 /// The nodes whose repositories the last run could not prepare.
@@ -68,7 +60,7 @@ pub fn stores_backups<'a>(
 }
 
 impl BackupRecord {
-    pub(super) fn read(config: &EngineConfig, cluster: &ClusterName) -> Result<Self, EngineError> {
+    pub(crate) fn read(config: &EngineConfig, cluster: &ClusterName) -> Result<Self, EngineError> {
         let record = config.store.documents().cluster(cluster).json(NAME);
         Ok(record.map_err(EngineError::store("read the record of the backups"))?.unwrap_or_default())
     }
@@ -80,7 +72,7 @@ impl BackupRecord {
         self.repositories.keys().filter(|key| place(key)).map(|key| key.strip_prefix(&folder).unwrap_or(key)).collect()
     }
 
-    pub(super) fn update(
+    pub(crate) fn update(
         config: &EngineConfig,
         cluster: &ClusterName,
         change: impl FnMut(&mut Self),
@@ -91,12 +83,12 @@ impl BackupRecord {
 }
 
 /// A folder is another one on each node.
-pub(super) fn key_of(repository: &Repository, node: &NodeName) -> String {
+pub(crate) fn key_of(repository: &Repository, node: &NodeName) -> String {
     if repository.place.starts_with('/') { format!("{node}:{}", repository.place) } else { repository.place.clone() }
 }
 
 /// The key in `host_keys`, unless the file pins the server's key.
-pub(super) fn server_of(repository: &Repository) -> Option<String> {
+pub(crate) fn server_of(repository: &Repository) -> Option<String> {
     let Access::Sftp { host, port, host_key: None, .. } = &repository.access else { return None };
     Some(format!("{host} {port}"))
 }

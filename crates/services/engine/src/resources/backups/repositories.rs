@@ -1,26 +1,20 @@
-//! Plans and prepares the repositories, and names the data that no backup covers.
+//! Plans the preparation of the repositories, and names the data that no backup covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
-use muster_backup::{Access, Fault, Message, Order, Preparation, Repository, SETTINGS_FILE};
+use muster_backup::{Access, Repository, SETTINGS_FILE};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
-use muster_types::{GroupName, NodeName, Phase, ResourceKind, Timestamp};
+use muster_types::{GroupName, NodeName, ResourceKind};
 
-use super::call::{in_run, status_of};
-use super::record::{BackupRecord, KnownRepository, key_of, server_of};
-use crate::EngineError;
+use super::call::status_of;
+use super::record::{BackupRecord, key_of, server_of};
 use crate::compile::{BackupTarget, Coverage, DesiredNode};
 use crate::inspect::observe::volumes_of;
+use crate::planning::orders::{Orders, Preparations};
 use crate::planning::prepared::Prepared;
-use crate::resources::orders::{Execution, Orders, Round, Stage};
 use crate::resources::resource::{PlanInputs, ResourcePlan};
-use crate::run::Run;
 
 const ENTRY: &str = "repository";
-
-/// The nodes to prepare, the keeper first.
-struct Preparations(Vec<NodeName>);
 
 pub(super) fn plan(inputs: PlanInputs<'_>, record: &BackupRecord) -> ResourcePlan {
     let (prepared, policy) = (inputs.prepared, &inputs.engine.config.policy);
@@ -52,24 +46,24 @@ pub(super) fn plan(inputs: PlanInputs<'_>, record: &BackupRecord) -> ResourcePla
         }
     }
     if !nodes.is_empty() || !record.failures.is_empty() {
-        plan.orders = Some(Box::new(Preparations(nodes)));
+        plan.orders = Some(Orders::Repositories(Preparations(nodes)));
     }
     plan
 }
 
 /// According to the plan.
-pub(super) fn needs_preparation(changes: &[ResourceChange], node: &NodeName) -> bool {
+pub(crate) fn needs_preparation(changes: &[ResourceChange], node: &NodeName) -> bool {
     changes.iter().any(|it| it.kind == ResourceKind::Backup && it.name == ENTRY && it.node.as_ref() == Some(node))
 }
 
 /// Those that it stores, and its own.
-fn repositories_of(target: &BackupTarget<'_>, node: &DesiredNode) -> Vec<Repository> {
+pub(crate) fn repositories_of(target: &BackupTarget<'_>, node: &DesiredNode) -> Vec<Repository> {
     let served = target.server(&node.name).into_iter().flat_map(|server| server.repositories);
     let own = node.backed_up().next().map(|_| target.repository(&node.group, None));
     served.map(|served| served.repository).chain(own).collect()
 }
 
-fn digest_of(repository: &Repository) -> String {
+pub(crate) fn digest_of(repository: &Repository) -> String {
     muster_backup::short_digest(repository.password.expose())
 }
 
@@ -149,96 +143,4 @@ fn uncovered(prepared: &Prepared, target: Option<&BackupTarget<'_>>) -> Vec<Stri
     }
     let warning = |(reason, keys)| format!("no backup covers {}: {reason}", Vec::from_iter(keys).join(", "));
     by_reason.into_iter().map(|entry: (String, BTreeSet<String>)| warning(entry)).collect()
-}
-
-#[async_trait]
-impl Orders for Preparations {
-    /// One node after the other, since several may share a new repository. A failure does not take back the run's changes.
-    async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        if stage != Stage::AfterNodes || !matches!(execution.orders.round, Round::Only | Round::Last(_)) {
-            return Ok(());
-        }
-        let (run, cluster) = (execution.run, execution.run.desired_state.cluster());
-        let (target, policy) = (run.desired_state.backup_target(), &run.config.policy);
-        let nodes = self.0.iter().filter_map(|name| execution.desired.iter().find(|node| node.name == *name));
-        let nodes: Vec<&DesiredNode> = nodes.collect();
-        run.hold.check()?;
-        BackupRecord::update(run.config, cluster, |record| {
-            record.failures.retain(|node, _| !policy.asks_for(node));
-            for node in nodes.iter().filter(|_| policy.backups.forgets_repositories) {
-                for repository in target.iter().flat_map(|target| repositories_of(target, node)) {
-                    record.repositories.remove(&key_of(&repository, &node.name));
-                }
-            }
-        })?;
-
-        let Some(target) = target else { return Ok(()) };
-        let records = run.config.store.nodes(cluster).await.map_err(EngineError::store("read the cluster's nodes"))?;
-        for node in nodes {
-            if !records.iter().any(|record| record.name == node.name && record.phase == Phase::Ready) {
-                continue;
-            }
-            if let Err(fault) = prepare(run, &target, node, Occasion::Setup).await? {
-                let fault = Fault { cause: run.emitter.redactor.cleaned(&fault.cause), ..fault };
-                run.emitter.warn(Some(&node.name), format!("its backups are not set up: {fault}")).await;
-                BackupRecord::update(run.config, cluster, |record| {
-                    record.failures.insert(node.name.clone(), fault.clone());
-                })?;
-            }
-        }
-        Ok(())
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
-    Setup,
-    /// No repository is created.
-    Restore,
-}
-
-/// Has a node open its repositories, and records them.
-pub(super) async fn prepare(
-    run: &Run<'_>,
-    target: &BackupTarget<'_>,
-    node: &DesiredNode,
-    occasion: Occasion,
-) -> Result<Result<(), Fault>, EngineError> {
-    let cluster = run.desired_state.cluster();
-    let (record, repositories) = (BackupRecord::read(run.config, cluster)?, repositories_of(target, node));
-    let id_of =
-        |it: &Repository| Some((it.group.clone(), record.repositories.get(&key_of(it, &node.name))?.id.clone()));
-    let server = repositories.iter().find_map(server_of);
-    let groups = target.groups().filter(|group| repositories.iter().any(|it| it.group == group.as_str()));
-    // A node that can only add backups manages no keys, and never sees the user's password.
-    let manages_keys = !repositories.iter().all(Repository::is_append_only);
-    let order = Order::Prepare(Preparation {
-        user_password: if manages_keys { target.user_password() } else { muster_types::Redacted::new(String::new()) },
-        former_passwords: groups
-            .filter(|_| manages_keys)
-            .map(|it| (it.to_string(), target.former_passwords(it)))
-            .collect(),
-        known: repositories.iter().filter_map(id_of).collect(),
-        may_create: occasion == Occasion::Setup,
-        host_key: server.as_ref().and_then(|server| record.host_keys.get(server)).cloned(),
-    });
-
-    run.hold.check()?;
-    let phase = if occasion == Occasion::Setup { Phase::Ready } else { Phase::Configuring };
-    let (messages, result) = in_run(run, &node.name, phase, &order).await;
-    let since = Timestamp::now();
-    BackupRecord::update(run.config, cluster, |record| {
-        for message in &messages {
-            let Message::Prepared { group, id, host_key } = message else { continue };
-            for repository in repositories.iter().filter(|repository| repository.group == *group) {
-                let new = KnownRepository { id: id.clone(), since, password: String::new() };
-                let known = record.repositories.entry(key_of(repository, &node.name)).or_insert(new);
-                known.password = digest_of(repository);
-            }
-            if let Some((server, key)) = server.clone().zip(host_key.clone()) {
-                record.host_keys.entry(server).or_insert(key);
-            }
-        }
-    })?;
-    Ok(result)
 }

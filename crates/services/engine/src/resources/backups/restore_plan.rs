@@ -2,30 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
 use muster_api::StatusReply;
-use muster_backup::{Order, shown_time};
+use muster_backup::shown_time;
 use muster_plan::{Policy, ResourceChange, ResourceVerb, Risk, Verb};
-use muster_types::{GroupName, NodeName, Phase, ResourceKind};
+use muster_types::{GroupName, NodeName, ResourceKind};
 
-use super::call::{in_run, status_of};
+use super::call::status_of;
 use super::losses::deleted_nodes;
-use super::record::{BackupRecord, PendingRestore};
+use super::record::BackupRecord;
 use crate::EngineError;
 use crate::compile::{Coverage, DesiredNode};
 use crate::inspect::held_data::{absent_data, has_survived, intact_replica, members_of, replicas};
-use crate::node::context::new_token;
+use crate::planning::orders::{Orders, PendingRestore, Restores};
 use crate::planning::prepared::Prepared;
+use crate::providers::token::new_token;
 use crate::resources::data::plan::LOST;
-use crate::resources::orders::{Execution, Orders, Round, Stage};
 use crate::resources::resource::PlanInputs;
-
-/// What the record has for each of these nodes during the run.
-struct Restores {
-    pending: BTreeMap<NodeName, Option<PendingRestore>>,
-    /// The nodes that give up a restore, and get no other.
-    ending: BTreeSet<NodeName>,
-}
 
 struct Planner<'a> {
     prepared: &'a Prepared,
@@ -35,10 +27,7 @@ struct Planner<'a> {
     shared: BTreeSet<(GroupName, String)>,
 }
 
-pub(super) fn plan(
-    inputs: PlanInputs<'_>,
-    changes: &mut Vec<ResourceChange>,
-) -> Result<Option<Box<dyn Orders>>, EngineError> {
+pub(super) fn plan(inputs: PlanInputs<'_>, changes: &mut Vec<ResourceChange>) -> Result<Option<Orders>, EngineError> {
     let (prepared, config) = (inputs.prepared, &inputs.engine.config);
     let record = BackupRecord::read(config, inputs.desired_state.cluster())?;
     let mut planner = Planner { prepared, policy: &config.policy, changes, shared: BTreeSet::new() };
@@ -74,7 +63,7 @@ pub(super) fn plan(
     });
     changes.extend(entries);
     let has_orders = !restores.is_empty() || !ending.is_empty();
-    Ok(has_orders.then(|| Box::new(Restores { pending: restores, ending }) as Box<dyn Orders>))
+    Ok(has_orders.then_some(Orders::Restores(Restores { pending: restores, ending })))
 }
 
 fn require_lasting_repository(inputs: PlanInputs<'_>, node: &DesiredNode) -> Result<(), EngineError> {
@@ -246,27 +235,5 @@ impl Planner<'_> {
             );
         }
         entries
-    }
-}
-
-#[async_trait]
-impl Orders for Restores {
-    /// Before any machine is created, so that no later run starts one of these nodes without its data.
-    async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        if stage != Stage::Begin || !matches!(execution.orders.round, Round::Only | Round::Without(_)) {
-            return Ok(());
-        }
-        let run = execution.run;
-        for node in &self.ending {
-            run.hold.check()?;
-            if let Err(fault) = in_run(run, node, Phase::Planned, &Order::EndRestore).await.1 {
-                run.emitter.warn(Some(node), format!("its restore cannot be given up: {fault}")).await;
-            }
-        }
-        run.hold.check()?;
-        BackupRecord::update(run.config, run.desired_state.cluster(), |record| {
-            record.restores.retain(|node, _| !self.pending.contains_key(node));
-            record.restores.extend(self.pending.iter().filter_map(|(node, it)| Some((node.clone(), it.clone()?))));
-        })
     }
 }

@@ -1,7 +1,6 @@
-//! Plans, changes and observes what machines need to boot from the network.
+//! Plans and observes what machines need to boot from the network.
 
-mod apply;
-mod plan;
+pub(crate) mod plan;
 
 use async_trait::async_trait;
 use muster_api::{Condition, HealthState};

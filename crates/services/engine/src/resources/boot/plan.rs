@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
-use muster_provider::{BootChange, BootChangeKind, BootPlan, WantedMachine};
+use muster_provider::{BootChange, BootChangeKind, BootPlan, ProviderError, WantedMachine};
 use muster_types::{NodeName, ResourceKind};
 
-use super::apply::{BootOrders, failed};
 use crate::compile::DesiredNode;
 use crate::inspect::made_from::listed_definition;
+use crate::planning::orders::{BootOrders, Orders};
 use crate::planning::prepared::Prepared;
 use crate::resources::resource::ResourcePlan;
 use crate::{EngineConfig, EngineError};
@@ -53,7 +53,7 @@ pub(super) fn plan(config: &EngineConfig, BootObservation { wanted, differences 
     let entries = changes.iter().map(entry).collect();
     ResourcePlan {
         warnings,
-        orders: Some(Box::new(BootOrders { wanted, changes, failure: None.into() })),
+        orders: Some(Orders::Boot(BootOrders { wanted, changes, failure: None.into() })),
         ..ResourcePlan::of(entries)
     }
 }
@@ -78,4 +78,9 @@ fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange
         Some(node) => change.on(node),
         None => change,
     }
+}
+
+pub(crate) fn failed(provider: &str) -> impl FnOnce(ProviderError) -> EngineError {
+    let provider = provider.to_owned();
+    |source| EngineError::Provider { provider, operation: "boot the machines of the file", source: Box::new(source) }
 }

@@ -1,11 +1,10 @@
-//! Plans, changes and observes what a cluster has in clouds besides machines.
+//! Plans and observes what a cluster has in clouds besides machines.
 
-pub(super) mod apply;
+pub(crate) mod calls;
 mod conditions;
 mod observe;
 mod plan;
 mod removal;
-pub(super) mod revert;
 mod routes;
 
 use async_trait::async_trait;
@@ -16,6 +15,7 @@ use muster_plan::ResourceChange;
 use super::expiry::expiries;
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
+use crate::planning::orders::Orders;
 use plan::CloudPlan;
 
 pub(super) struct Cloud;
@@ -32,7 +32,12 @@ impl<'a> Resource<WithNodes<'a>> for Cloud {
     fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let CloudPlan { changes, summaries, orders, warnings } =
             plan::plan(&inputs.engine.config, inputs.prepared, seen)?;
-        Ok(ResourcePlan { warnings, clouds: summaries, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
+        Ok(ResourcePlan {
+            warnings,
+            clouds: summaries,
+            orders: Some(Orders::Cloud(orders)),
+            ..ResourcePlan::of(changes)
+        })
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {

@@ -8,13 +8,13 @@ use muster_provider::{
 };
 use muster_types::NodeName;
 
-use super::apply::{ABANDONED_TIMEOUT, failed, within};
+use super::calls::{ABANDONED_TIMEOUT, within};
 use super::routes;
 use crate::compile::DesiredNode;
 use crate::inspect::preflight::{add_to_batches, is_selected};
-use crate::members::vpn::Vpn;
-use crate::members::vpn::plan::hub_port;
 use crate::planning::prepared::Prepared;
+use crate::providers::vpn::Vpn;
+use crate::resources::vpn::plan::hub_port;
 use crate::{EngineConfig, EngineError};
 
 /// What one cloud reports for a plan.
@@ -65,7 +65,7 @@ pub(super) async fn for_plan(
             })
         };
         let seen = within(config.limits.provider_call, Box::pin(asking)).await;
-        clouds.push(seen.map_err(failed(provider, "report its account and its firewall rules"))?);
+        clouds.push(seen.map_err(EngineError::provider(provider, "report its account and its firewall rules"))?);
     }
     Ok(clouds)
 }

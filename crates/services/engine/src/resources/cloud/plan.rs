@@ -9,11 +9,11 @@ use muster_provider::{
 };
 use muster_types::{NodeName, ResourceKind, fold_names};
 
-use super::apply::{CloudCall, CloudOrder, failed};
 use super::observe::{CloudObservation, NewMachines};
 use crate::inspect::made_from::is_as_wanted;
 use crate::inspect::observe::MADE_FROM_TAG;
 use crate::planning::extent::Extent;
+use crate::planning::orders::{CloudCall, CloudOrder};
 use crate::planning::prepared::Prepared;
 use crate::{EngineConfig, EngineError};
 
@@ -48,7 +48,7 @@ pub(super) fn plan(
         plan.add(target, seen);
         if target.extent != Extent::Nodes {
             plan.add_updates(config, target, prepared)
-                .map_err(failed(provider, "compare its machines with the file"))?;
+                .map_err(EngineError::provider(provider, "compare its machines with the file"))?;
         }
     }
     // Access that both the old and the new rules allow is never closed in between.

@@ -4,7 +4,7 @@ use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_provider::SecurityGroup;
 use muster_types::ResourceKind;
 
-use super::apply::{ABANDONED_TIMEOUT, within};
+use super::calls::{ABANDONED_TIMEOUT, within};
 use super::observe::security_groups;
 use super::plan::{of_abandoned, traffic};
 use crate::providers::SelectedProvider;

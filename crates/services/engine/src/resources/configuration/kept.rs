@@ -1,9 +1,8 @@
-//! Lists what nodes have kept, and has them remove or forget it.
+//! Lists what nodes have kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt as _, stream};
-use muster_api::{CHANGE_KEPT, Kept, KeptAction, KeptRequest};
+use muster_api::Kept;
 use muster_plan::ResourceChange;
 use muster_types::{ClusterName, KeptItem, NodeName};
 
@@ -25,41 +24,6 @@ impl Engine {
         let replies = query_agents(&self.config, &agents).await;
         let silent = nodes.iter().filter(|node| !replies.get(*node).is_some_and(Result::is_ok)).cloned().collect();
         Ok((kept_now(&self.config, &replies), silent))
-    }
-
-    /// Returns those of the items that are still kept, or may be.
-    pub async fn change_kept(
-        &self,
-        cluster: &ClusterName,
-        action: KeptAction,
-        items: &[KeptItem],
-    ) -> Result<Vec<KeptItem>, EngineError> {
-        let generation = self.hold(cluster).await?.check()?;
-        let agents = agents(&self.config, &observe(&self.config, cluster).await?);
-        let nodes: BTreeSet<&NodeName> = items.iter().flat_map(|kept| &kept.nodes).collect();
-
-        let mut work = Vec::new();
-        for node in nodes {
-            let own = items.iter().filter(|kept| kept.nodes.contains(node)).map(|kept| kept.item.clone());
-            let request = KeptRequest { generation, action, items: own.collect() };
-            let link = agents.get(node);
-            work.push(async move {
-                let reply = match link {
-                    Some(link) => link.ask(&CHANGE_KEPT, &request).await.map_err(|error| error.to_string()),
-                    None => Err("its machine does not run".to_owned()),
-                };
-                let unchanged = |reason: String| {
-                    request
-                        .items
-                        .into_iter()
-                        .map(|item| Kept { item, recipe: None, reason: reason.clone(), shared_file: None })
-                        .collect()
-                };
-                (node, reply.unwrap_or_else(unchanged))
-            });
-        }
-        let replies: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
-        Ok(grouped(&self.config, replies))
     }
 }
 
@@ -91,7 +55,10 @@ pub(super) fn kept_by_node(prepared: &Prepared) -> BTreeMap<&NodeName, Vec<Kept>
     lists.collect()
 }
 
-fn grouped<'a>(config: &EngineConfig, lists: impl IntoIterator<Item = (&'a NodeName, Vec<Kept>)>) -> Vec<KeptItem> {
+pub(crate) fn grouped<'a>(
+    config: &EngineConfig,
+    lists: impl IntoIterator<Item = (&'a NodeName, Vec<Kept>)>,
+) -> Vec<KeptItem> {
     let mut grouped: BTreeMap<Kept, Vec<NodeName>> = BTreeMap::new();
     for (node, list) in lists {
         for kept in list {

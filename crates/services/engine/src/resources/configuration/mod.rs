@@ -1,8 +1,8 @@
 //! Plans the removal of what has left the configuration of nodes. The agents carry it out with their next document.
 
 mod dangers;
-mod kept;
-mod shared;
+pub(crate) mod kept;
+pub(crate) mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 

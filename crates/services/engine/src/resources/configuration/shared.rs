@@ -9,39 +9,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use async_trait::async_trait;
-use muster_api::{Kept, SETTLE_SHARED, SharedRequest};
+use muster_api::Kept;
 use muster_cloudinit::{Absent, Document, FileStep, Item, Step, StepKind, items, keys_of};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
 use super::kept::kept_by_node;
-use crate::EngineError;
-use crate::agents::link::Agents;
 use crate::compile::DesiredNode;
-use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::foreign_data::host_of;
-use crate::inspect::observe::observe;
 use crate::planning::edits::PlannedEdit;
+use crate::planning::orders::{Orders, SharedOrders};
 use crate::planning::prepared::Prepared;
-use crate::resources::orders::{Execution, Orders, Round, Stage};
 use crate::resources::resource::{PlanInputs, ResourcePlan};
-use crate::stored::{self, Applied};
+use crate::stored;
 
 /// A host may have any other folder from a server, without the cluster knowing.
 const FOLDERS_OF_SYSTEM: [&str; 9] = ["/bin", "/boot", "/etc", "/lib", "/root", "/run", "/sbin", "/usr", "/var"];
-
-#[derive(Default)]
-struct SharedOrders {
-    /// Items that no node wants any more, by the nodes that list them.
-    released: BTreeMap<NodeName, BTreeSet<String>>,
-    /// The keys that each node writes again, by their users.
-    keys: BTreeMap<NodeName, BTreeMap<String, Vec<String>>>,
-    /// The nodes that may have a shared file system, and have not said what they would keep.
-    unasked: BTreeSet<NodeName>,
-    /// The path of each released item.
-    paths: BTreeMap<String, String>,
-}
 
 pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
     let prepared = inputs.prepared;
@@ -65,7 +48,7 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
         if orders.unasked.is_empty() {
             return ResourcePlan::default();
         }
-        return ResourcePlan { orders: Some(Box::new(orders)), ..ResourcePlan::default() };
+        return ResourcePlan { orders: Some(Orders::SharedFiles(orders)), ..ResourcePlan::default() };
     }
 
     // In both lists, `None` is a document that is unknown.
@@ -131,7 +114,7 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
             plan.changes.push(ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, name, reason));
         }
     }
-    ResourcePlan { orders: Some(Box::new(orders)), ..plan }
+    ResourcePlan { orders: Some(Orders::SharedFiles(orders)), ..plan }
 }
 
 /// Whether the run configures a node whose agent has given no preview. One with an older agent is asked after its upgrade.
@@ -170,7 +153,7 @@ fn possibly_kept(node: &DesiredNode, planned: &PlannedEdit) -> Option<Vec<Kept>>
 }
 
 /// Nodes may mount a file system at different paths, so a file with the same name in another folder counts too.
-fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
+pub(crate) fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
     steps.iter().any(|step| match &step.kind {
         StepKind::File(file) if file.path == path && file.append => {
             step.effects().iter().any(|effect| effect.item.to_string() == item)
@@ -188,92 +171,4 @@ fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
             other.is_some_and(|other| effect.item.to_string().replace(other, path) == item)
         }),
     })
-}
-
-impl SharedOrders {
-    /// Returns the agents that run now, and leaves in `released` what the answers of the unasked nodes allow.
-    async fn ask_again(
-        &self,
-        execution: &Execution<'_>,
-        released: &mut BTreeMap<NodeName, BTreeSet<String>>,
-    ) -> Result<Agents, EngineError> {
-        let context = execution.context;
-        let observation = observe(context.config, execution.run.desired_state.cluster()).await?;
-        let mut unasked = agents(context.config, &observation);
-        unasked.retain(|node, _| self.unasked.contains(node));
-        let replies = ask_agents(context.config, &unasked).await;
-        let has_item = |node: &NodeName, item: &str, path: &str| match observation
-            .records
-            .get(node)
-            .map_or(Applied::Nothing, stored::applied)
-        {
-            Applied::Nothing => false,
-            Applied::Unreadable => true,
-            Applied::Known(document) => may_want(&document.steps, item, path),
-        };
-
-        for node in &self.unasked {
-            let planned = self.released.get(node).cloned().unwrap_or_default();
-            // A node that has failed goes on with its last document.
-            let Some(Ok(status)) = replies.get(node) else {
-                for items in released.values_mut() {
-                    items.retain(|item| !planned.contains(item));
-                }
-                continue;
-            };
-            let kept = status.kept();
-            let listed: BTreeSet<&String> = kept.iter().map(|kept| &kept.item).collect();
-            for item in planned.iter().filter(|item| !listed.contains(item)) {
-                let is_wanted = has_item(node, item, &self.paths[item]);
-                for (_, items) in released.iter_mut().filter(|(other, _)| is_wanted || *other == node) {
-                    items.remove(item);
-                }
-            }
-
-            let unwanted = kept.iter().filter(|kept| !planned.contains(&kept.item)).find(|kept| {
-                let is_wanted = |path: &String| observation.records.keys().any(|node| has_item(node, &kept.item, path));
-                kept.shared_file.as_ref().is_some_and(|path| !is_wanted(path))
-            });
-            if let Some(Kept { item, .. }) = unwanted {
-                let message = format!(
-                    "it keeps {item} on a shared file system, which the plan could not know; run `muster up` again to \
-                     undo what no node wants there"
-                );
-                context.emitter.warn(Some(node), message).await;
-            }
-        }
-        released.retain(|_, items| !items.is_empty());
-        Ok(agents(context.config, &observation))
-    }
-}
-
-#[async_trait]
-impl Orders for SharedOrders {
-    async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        if stage != Stage::AfterNodes || !matches!(execution.orders.round, Round::Only | Round::Last(_)) {
-            return Ok(());
-        }
-        let context = execution.context;
-        let mut released = self.released.clone();
-        let agents = if self.unasked.is_empty() {
-            agents(context.config, execution.reports.observation)
-        } else {
-            Box::pin(self.ask_again(execution, &mut released)).await?
-        };
-        let nodes: BTreeSet<&NodeName> = released.keys().chain(self.keys.keys()).collect();
-        // In the second pass, the hosts that came before a file's first writer see that it is undone.
-        for node in nodes.into_iter().chain(released.keys()) {
-            let Some(link) = agents.get(node) else { continue };
-            let request = SharedRequest {
-                generation: context.hold.check()?,
-                released: released.get(node).cloned().unwrap_or_default(),
-                keys: self.keys.get(node).cloned().unwrap_or_default(),
-            };
-            if let Err(error) = link.ask(&SETTLE_SHARED, &request).await {
-                let message = format!("its shared files are not as planned: {error}; run `muster up` again");
-                context.emitter.warn(Some(node), message).await;
-            }
-        }
-        Ok(())
-    }
 }

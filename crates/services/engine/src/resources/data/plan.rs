@@ -14,10 +14,10 @@ use crate::inspect::foreign_data::{find, host_of, places, unclaimed};
 use crate::inspect::held_data::{claims_of, has_survived, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data, lifting, protected_without_record};
-use crate::members::vpn::INVITED;
 use crate::planning::extent::Extent;
 use crate::planning::handovers::Handovers;
 use crate::planning::prepared::Prepared;
+use crate::providers::vpn::INVITED;
 use crate::{DesiredState, EngineConfig, EngineError};
 
 pub(in crate::resources) const LOST: &str = "the machine with its only copy is gone, and a new one starts without it";

@@ -1,7 +1,5 @@
 //! Plans the expiry of a cluster. A run stores it with the cluster's record.
 
-pub(crate) mod term;
-
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,6 +13,7 @@ use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, Resourc
 use crate::EngineError;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
+use crate::planning::term;
 
 pub(super) struct ClusterExpiry;
 

@@ -1,10 +1,8 @@
-//! Plans, changes and observes the cluster's rules in the firewalls of existing hosts.
+//! Plans and observes the cluster's rules in the firewalls of existing hosts.
 
-mod apply;
 mod conditions;
-mod observe;
+pub(crate) mod observe;
 mod plan;
-pub(super) mod revert;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -16,7 +14,8 @@ use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, Resourc
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
-use crate::members::vpn::Vpn;
+use crate::planning::orders::Orders;
+use crate::providers::vpn::Vpn;
 use observe::Peers;
 use plan::FirewallPlan;
 
@@ -32,7 +31,7 @@ impl<'a> Resource<WithNodes<'a>> for HostFirewalls {
 
     fn plan(&self, inputs: PlanInputs<'a>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let FirewallPlan { changes, orders, warnings } = plan::plan(&inputs.engine.config, inputs.prepared, &seen);
-        Ok(ResourcePlan { warnings, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
+        Ok(ResourcePlan { warnings, orders: Some(Orders::HostFirewalls(orders)), ..ResourcePlan::of(changes) })
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {

@@ -15,14 +15,14 @@ use crate::EngineConfig;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::observe::Observation;
-use crate::members::vpn::Network;
 use crate::planning::prepared::Prepared;
+use crate::providers::vpn::Network;
 
-pub(super) const LATE: &str = "no answer in time";
+pub(crate) const LATE: &str = "no answer in time";
 
 /// Why the rules of a host are unknown.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::resources) enum Unread {
+pub(crate) enum Unread {
     #[error("{LATE}")]
     TimedOut,
     #[error("{0}")]
@@ -52,7 +52,7 @@ pub(super) fn new_nodes(prepared: &Prepared) -> BTreeSet<&NodeName> {
 }
 
 /// Logs in to the host.
-pub(super) async fn read(hosts: &dyn ExistingHosts, host: &Tree, limit: Duration) -> Result<HostFirewall, Unread> {
+pub(crate) async fn read(hosts: &dyn ExistingHosts, host: &Tree, limit: Duration) -> Result<HostFirewall, Unread> {
     let answer = tokio::time::timeout(limit, hosts.firewall(host)).await;
     answer.map_err(|_| Unread::TimedOut)?.map_err(|error| Unread::Failed(error.message))
 }
@@ -123,7 +123,7 @@ impl<'a> Peers<'a> {
 }
 
 /// Recipes and groups do not say which protocol their ports have.
-pub(super) fn ports(node: &DesiredNode, has_vpn: bool) -> impl Iterator<Item = (&'static str, u16)> {
+pub(crate) fn ports(node: &DesiredNode, has_vpn: bool) -> impl Iterator<Item = (&'static str, u16)> {
     let both = node.recipes.ports.iter().copied().chain([GOSSIP_PORT]);
     let both = both.flat_map(|port| HostRule::PROTOCOLS.map(|protocol| (protocol, port)));
     both.chain([("tcp", AGENT_PORT), ("tcp", muster_failover::PORT)])

@@ -7,11 +7,11 @@ use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_provider::HostFirewall;
 use muster_types::{ResourceKind, fold_names};
 
-use super::apply::FirewallOrder;
 use super::observe::{Firewalls, Peers, Unread, describe, new_nodes, ports};
 use crate::EngineConfig;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
+use crate::planning::orders::FirewallOrder;
 use crate::planning::prepared::Prepared;
 
 #[derive(Default)]

@@ -13,8 +13,7 @@ use muster_volume::{
 use serde::Deserialize as _;
 
 use crate::inspect::held_data::is_lost;
-use crate::inspect::observe::volumes_of;
-use crate::node::removal::open_removal;
+use crate::inspect::observe::{open_removal, volumes_of};
 use crate::planning::prepared::Prepared;
 use crate::resources::data::plan::lost;
 use crate::{EngineConfig, EngineError, VolumeNode, VolumeProgress};

@@ -7,7 +7,7 @@ use muster_types::{ResourceKind, fold_names};
 use muster_wireguard::Report;
 
 use crate::agents::link::Replies;
-use crate::members::vpn::Network;
+use crate::providers::vpn::Network;
 
 const UP: &str = "run `muster up`";
 const UDP: &str = "check that the hubs run and admit UDP; `muster vpn status` shows all paths";

@@ -1,6 +1,8 @@
-//! Plans, changes and observes the VPN, whose addresses and tunnels are in `members::vpn`.
+//! Plans and observes the VPN, whose record is in [`crate::providers::vpn`].
 
 mod conditions;
+pub(crate) mod fixed_addresses;
+pub(super) mod plan;
 
 use async_trait::async_trait;
 use muster_api::Condition;
@@ -9,9 +11,8 @@ use muster_types::ResourceKind;
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan, WithNodes};
 use crate::EngineError;
-use crate::members::vpn::fixed_addresses::{self, Allocated};
-use crate::members::vpn::{Vpn, plan, run};
-use crate::resources::orders::{Execution, Orders, Round, Stage};
+use crate::planning::orders::{Allocated, Orders, VpnOrders};
+use crate::providers::vpn::Vpn;
 
 pub(super) struct PrivateNetwork;
 
@@ -31,7 +32,7 @@ impl<'a> Resource<WithNodes<'a>> for PrivateNetwork {
         changes.extend(fixed_addresses::additions(&addresses, inputs.prepared));
         let unused = fixed_addresses::unused(addresses, &inputs.prepared.vpn);
         changes.extend(unused.iter().map(fixed_addresses::removal));
-        Ok(ResourcePlan { warnings, orders: Some(Box::new(VpnOrders { unused })), ..ResourcePlan::of(changes) })
+        Ok(ResourcePlan { warnings, orders: Some(Orders::Vpn(VpnOrders { unused })), ..ResourcePlan::of(changes) })
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'a>) -> Vec<ResourceChange> {
@@ -56,27 +57,5 @@ impl<'a> Resource<WithNodes<'a>> for PrivateNetwork {
     async fn conditions(&self, inputs: HealthInputs<'a>) -> Vec<Condition> {
         let network = inputs.config.providers.vpn().and_then(Vpn::known);
         network.iter().map(|network| conditions::condition(network, inputs.replies)).collect()
-    }
-}
-
-struct VpnOrders {
-    unused: Allocated,
-}
-
-#[async_trait]
-impl Orders for VpnOrders {
-    async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        let Execution { context, vpn, desired, reports, .. } = *execution;
-        let is_ending = context.config.providers.vpn().and_then(Vpn::known).is_some_and(|network| network.is_ending);
-        match stage {
-            Stage::Begin => run::begin(context, vpn, desired, reports).await,
-            Stage::AfterNodes => run::finish(context, vpn, reports.replies).await,
-            // While the VPN ends, tunnels may still need the address; see `Kind::Tunnels`.
-            Stage::End if !is_ending && matches!(execution.orders.round, Round::Only | Round::Last(_)) => {
-                context.hold.check()?;
-                fixed_addresses::release(&self.unused).await
-            }
-            Stage::BeforeNodes | Stage::End => Ok(()),
-        }
     }
 }
