@@ -46,7 +46,7 @@ pub struct TrialTerms {
     pub checks: Vec<Redacted<String>>,
     /// The programs of `access` in recipes, which bring the former settings into force after a revert.
     pub access_programs: Vec<String>,
-    /// The node is an existing host. If it has never completed a document, a revert returns it to what it had before.
+    /// The node is an existing host. If no document is in use on it, a revert returns it to what it had before.
     #[serde(default)]
     pub is_first: bool,
     /// The account of the confirming log-in, unless that is root. The node notes whether it may use `sudo`.

@@ -10,6 +10,7 @@ use super::journal::{Appended, Done, Facts, Started, StepDetails};
 use super::progress::Slot;
 use super::removal::List;
 use super::steps::undo::digest;
+use super::trial;
 
 pub(super) const POSSIBLY_RUN: &str = "it counts as done, since the damaged journal does not show whether it has run";
 
@@ -23,6 +24,7 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
     };
     let mut carried: Vec<Done> = states.filter_map(record_of).collect();
     carried.extend(carry_additions(facts, new, removed));
+    let follows_first_revert = trial::is_blank(&facts.hash);
     let mut misfits = Vec::new();
     for section in [Section::Boot, Section::Run] {
         let ran: Vec<&Done> = old
@@ -37,7 +39,10 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
         }
         match align(&commands, new, section) {
             Ok(kept) => carried.extend(new.commands(section).zip(kept).filter_map(|(step, kept)| {
-                let Some(kept) = kept else { return counted_as_done(step, removed) };
+                let Some(kept) = kept else {
+                    let lasting = || follows_first_revert.then(|| trial::commands::lasting(step, removed)).flatten();
+                    return counted_as_done(step, removed).or_else(lasting);
+                };
                 let mut done = ran[kept].clone();
                 done.memo.provisional = facts.is_provisional(&done);
                 Some(Done { id: step.id.as_str().to_owned(), carried: true, ..done })

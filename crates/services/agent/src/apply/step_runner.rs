@@ -10,7 +10,9 @@ use std::time::Instant;
 
 use muster_api::{ConfigPhase, StepOutcome};
 use muster_cloudinit::setup::Setup;
-use muster_cloudinit::{Class, CloudConfig, Execution, PowerState, Purpose, Section, Source, Step, StepId, StepKind};
+use muster_cloudinit::{
+    Class, CloudConfig, Execution, PowerMode, PowerState, Purpose, Section, Source, Step, StepId, StepKind,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
@@ -113,7 +115,9 @@ impl Worker {
         if phase == ConfigPhase::Done {
             self.note_services(services).await;
         }
-        if let Some(power) = power {
+        if let Some(power) = power
+            && (power.mode == PowerMode::Reboot || self.shared.outlasts_trial().await)
+        {
             match PowerDue::new(&power, &self.shared.boot_id) {
                 Ok(due) => self.shared.change_power(due).await,
                 Err(error) => tracing::error!(%error, "the power state was not changed"),
@@ -161,6 +165,9 @@ impl Worker {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
         self.enable_declared_units().await;
+        if let Err(error) = self.shared.on_thread(Shared::restart_reverted_units).await {
+            self.run.warn(error.to_string());
+        }
         let revoked = self.revoke_grants(&[]).await;
         let reloaded = self.reload_for_removals(Attempt::Last).await;
         let attributes = self.undo_removed(Stage::AfterSteps).await;

@@ -253,6 +253,11 @@ impl List {
         self.entries.iter().any(|entry| entry.effect.item == *item)
     }
 
+    /// Whether it is kept, and comes from no recipe.
+    pub(in crate::apply) fn keeps_own(&self, item: &Item) -> bool {
+        self.entries.iter().any(|entry| entry.effect.item == *item && entry.reason.is_some() && entry.recipe.is_none())
+    }
+
     pub(in crate::apply) fn items(&self) -> BTreeSet<&Item> {
         self.entries.iter().map(|entry| &entry.effect.item).collect()
     }

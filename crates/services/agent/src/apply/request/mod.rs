@@ -19,7 +19,7 @@ use self::follow::follow;
 use super::journal::{Done, Opened, Opening};
 use super::limit::format_duration;
 use super::progress::Run;
-use super::{Applier, ApplyRefusal, Shared, plan};
+use super::{Applier, ApplyRefusal, Shared, plan, trial};
 use crate::apply::step_runner::Mode;
 use crate::migrations;
 
@@ -209,6 +209,10 @@ impl Shared {
             let in_doubt = carried.iter().filter(|done| done.detail.as_deref() == Some(plan::POSSIBLY_RUN));
             let in_doubt = in_doubt.filter(|_| facts.has_lost_records);
             warnings.extend(in_doubt.map(|done| format!("{}: {}", done.id, plan::POSSIBLY_RUN)));
+            if trial::is_blank(&facts.hash) {
+                let lasting = carried.iter().filter(|done| done.detail.as_deref() == Some(trial::commands::HAS_RUN));
+                warnings.extend(lasting.map(|done| format!("{}: {}", done.id, trial::commands::HAS_RUN)));
+            }
             let opening = Opening {
                 generation: request.generation,
                 hash: request.hash.clone(),

@@ -7,8 +7,8 @@ use super::accounts::{Accounts, SHADOW_HASH};
 use super::{Machine, StepError};
 use crate::apply::subprocess;
 
-/// The tag and the option by which sudoers lets a rule work without a password.
-const WITHOUT_PASSWORD: [&str; 2] = ["NOPASSWD:", "!authenticate"];
+/// Hosts run each order with it.
+const SHELL: &str = "/bin/sh";
 
 /// What the rules give an account, from the least to the most. Trials store it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,8 +23,8 @@ pub(in crate::apply) enum SudoRight {
 impl SudoRight {
     pub(in crate::apply) fn of(machine: &Machine, user: &str) -> Result<Self, StepError> {
         let Some(sudo) = machine.find("sudo") else { return Ok(Self::Denied) };
-        // Only with a command does the exit code tell what the other user may do. Hosts run each order with this one.
-        if !subprocess::ask(subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]))?.is_success() {
+        // Only with a command does the exit code tell what the other user may do.
+        if !subprocess::ask(subprocess::command(&sudo, &["-nlU", user, SHELL]))?.is_success() {
             return Ok(Self::Denied);
         }
 
@@ -33,8 +33,26 @@ impl SudoRight {
             return Ok(Self::Usable);
         }
         let rules = subprocess::output_of(subprocess::command(&sudo, &["-nlU", user]))?;
-        Ok(if WITHOUT_PASSWORD.iter().any(|word| rules.contains(word)) { Self::Usable } else { Self::LacksPassword })
+        Ok(if runs_shell_without_password(&rules) { Self::Usable } else { Self::LacksPassword })
     }
+}
+
+/// The last rule that covers the shell decides, and a tag holds for the rest of its line.
+fn runs_shell_without_password(rules: &str) -> bool {
+    let default = rules.contains("!authenticate");
+    let mut result = default;
+    for line in rules.lines() {
+        let mut is_free = default;
+        for word in line.split([' ', ',']) {
+            match word {
+                "NOPASSWD:" => is_free = true,
+                "PASSWD:" => is_free = false,
+                "ALL" | SHELL => result = is_free,
+                _ => {}
+            }
+        }
+    }
+    result
 }
 
 /// Also true if that is unknown.

@@ -86,17 +86,49 @@ async fn without_a_confirmation_the_host_reverts_by_itself_also_after_a_reboot()
 }
 
 #[tokio::test]
-async fn a_failed_first_document_that_has_stayed_is_reverted_with_the_next_one() {
-    let node = host();
-    let agent = node.agent();
-    assert!(agent.try_document(terms(), &format!("{FIRST}\nruncmd: ['false']")).await.starts_with("Failed"));
-    agent.order(TrialOrder::Confirm).await;
-    agent.order(TrialOrder::Close).await;
-    assert_eq!(node.read("etc/motd"), "ours");
+async fn a_failed_first_document_that_has_stayed_is_never_taken_away_once_it_has_started_something() {
+    let early = "write_files: [{path: /etc/motd, content: ours}]\nruncmd: ['false']".to_owned();
+    let late = format!("{FIRST}\nruncmd: ['true', 'false']");
+    for (document, stage, motd) in [(early, TrialStage::Reverted, "theirs"), (late, TrialStage::Absent, "ours")] {
+        let node = host();
+        let agent = node.agent();
+        assert!(agent.try_document(terms(), &document).await.starts_with("Failed"));
+        agent.order(TrialOrder::Confirm).await;
+        agent.order(TrialOrder::Close).await;
 
-    agent.try_document(terms(), FIRST).await;
+        agent.order(TrialOrder::Begin(Box::new(terms()))).await;
+        assert_eq!(agent.revert().await, stage);
+        assert_eq!(node.read("etc/motd"), motd);
+        agent.end().await;
+    }
+}
+
+#[tokio::test]
+async fn after_a_revert_only_the_commands_run_again_whose_effects_it_takes_back() {
+    let node = host();
+    let document = "runcmd: [echo format >>ran, {command: echo undone >>ran, undo: 'true'}]";
+    let agent = node.agent();
+    for expected in ["format\nundone\n", "format\nundone\nundone\n", "format\nundone\nundone\nundone\n"] {
+        assert!(agent.try_document(terms(), document).await.starts_with("Done"));
+        assert_eq!(node.read("ran"), expected);
+        assert_eq!(agent.revert().await, TrialStage::Reverted);
+    }
+    agent.end().await;
+}
+
+#[tokio::test]
+async fn a_revert_restores_the_filter_of_iptables_and_its_missing_tables() {
+    let node = host();
+    let (filter, nat) = ("*filter\n-A INPUT -j theirs\nCOMMIT\n", "*nat\nCOMMIT\n");
+    node.write("rules", &format!("# saved\n{filter}{nat}"));
+    node.script("iptables-save", "cat rules\n");
+    node.script("iptables-restore", "cat \"$1\" >>restored\n");
+    let agent = node.agent();
+    agent.try_document(terms(), "write_files: [{path: /etc/iptables/rules.v4, content: closed}]").await;
+    node.write("rules", "*filter\n-A INPUT -j DROP\nCOMMIT\n");
+
     assert_eq!(agent.revert().await, TrialStage::Reverted);
-    assert_eq!(node.read("etc/motd"), "theirs");
+    assert_eq!(node.read("restored"), [filter, nat].concat());
     agent.end().await;
 }
 
@@ -136,4 +168,5 @@ async fn only_a_right_to_sudo_that_the_change_has_taken_is_lost() {
     assert!(!has_lost("$6$salt$hash", "root ALL", "other ALL").await);
     assert!(!has_lost("$6$salt$hash", "ops NOPASSWD: ALL", "ops ALL").await);
     assert!(has_lost("!", "ops NOPASSWD: ALL", "ops ALL").await);
+    assert!(has_lost("!", "ops NOPASSWD: ALL", "ops ALL, NOPASSWD: /usr/bin/apt").await);
 }

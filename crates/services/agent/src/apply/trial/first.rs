@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use muster_api::{ApplyRequest, Origins, OwnerLogin, TrialTerms};
-use muster_cloudinit::{Step, document_hash};
+use muster_cloudinit::{Purpose, Step, document_hash};
 
+use super::iptables::Iptables;
 use super::stored::{Configuration, Trial};
 use super::tables::Tables;
 use crate::apply::Shared;
@@ -21,6 +22,20 @@ pub(in crate::apply) fn is_blank(hash: &str) -> bool {
 }
 
 impl Shared {
+    /// Whether somebody may rely on the failed or unfinished document of this host, which a blank one would take away.
+    /// That is not so for a first document that has failed before its units and commands.
+    pub(super) fn may_be_in_use(&self) -> bool {
+        let run = self.lock().run.clone();
+        let steps = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        let mut starting = steps.iter().filter(|step| matches!(step.purpose(), Purpose::Service | Purpose::Command));
+        self.facts(|facts| {
+            // A damaged journal may have lost a complete document.
+            let had_other = facts.has_lost_records || facts.done.values().any(|done| done.carried);
+            let has_started = facts.has_succeeded || starting.any(|step| facts.done.contains_key(step.id.as_str()));
+            !is_blank(&facts.hash) && (had_other || has_started)
+        })
+    }
+
     pub(super) fn blank_configuration(&self, terms: &TrialTerms) -> Configuration {
         let request = ApplyRequest {
             generation: self.facts(|facts| facts.generation),
@@ -35,16 +50,28 @@ impl Shared {
             lineage: None,
         };
         // A kernel without nftables has no rules that a document could change.
-        let tables = Tables::read(&self.machine)
-            .inspect_err(|error| tracing::warn!(error = error.one_line(), "cannot save the rules of the firewall"));
-        Configuration { request, done: Vec::new(), lacks_origins: false, tables: tables.ok() }
+        let warn =
+            |error: &StepError| tracing::warn!(error = error.one_line(), "cannot save the rules of the firewall");
+        let tables = Tables::read(&self.machine).inspect_err(warn).ok();
+        let iptables = Some(Iptables::read(&self.machine, warn));
+        Configuration { request, done: Vec::new(), lacks_origins: false, tables, iptables }
     }
 
     /// Runs before the blank document, while the node still knows the `tried` steps. Blocks.
     pub(super) fn reopen_host(&self, trial: &Trial, tried: &[Step]) -> Result<(), StepError> {
         let keys = self.return_owners_key(&trial.terms, tried);
-        let tables = trial.former.tables.as_ref();
-        tables.map_or(Ok(()), |tables| tables.restore_named(&self.machine, &self.scratch, tried)).and(keys)
+        let Configuration { tables, iptables, .. } = &trial.former;
+        let tables = tables.as_ref().map_or(Ok(()), |saved| saved.restore_named(&self.machine, &self.scratch, tried));
+        let filter =
+            iptables.as_ref().map_or(Ok(()), |saved| saved.restore_filter(&self.machine, &self.scratch, tried));
+        keys.and(tables).and(filter)
+    }
+
+    /// Runs after the blank document, since a unit that stops may delete the host's own rules. Blocks.
+    pub(super) fn complete_firewall(&self, former: &Configuration) -> Result<(), StepError> {
+        let Configuration { tables, iptables, .. } = former;
+        let tables = tables.as_ref().map_or(Ok(()), |saved| saved.restore_missing(&self.machine, &self.scratch));
+        iptables.as_ref().map_or(Ok(()), |saved| saved.restore_missing(&self.machine, &self.scratch)).and(tables)
     }
 
     /// A file of keys that a document has replaced is never undone, since that would give back ended access. Only the owner's key

@@ -2,7 +2,9 @@
 //!
 //! The stage changes only under the lock for orders, so a confirmation and the end of the time cannot both take effect.
 
+pub(super) mod commands;
 mod first;
+mod iptables;
 mod revert;
 pub(super) mod stored;
 mod sudo;
@@ -21,15 +23,18 @@ use super::removal::List;
 use super::request::blocking;
 use super::{Applier, ApplyRefusal, Shared};
 use crate::node::records::{self, DamagedRecords, Loss};
+pub(super) use first::is_blank;
 use stored::{Configuration, Trial};
 
 /// How long an answer waits for the end of a revert.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
+/// The time for the answer to a confirmation to leave a machine that is about to be switched off.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 impl Applier {
     /// For the owner, a host whose first document was reverted has none.
     pub(super) fn reported_state(&self) -> Option<ConfigState> {
-        self.state().filter(|state| state.phase != ConfigPhase::Done || !first::is_blank(&state.hash))
+        self.state().filter(|state| state.phase != ConfigPhase::Done || !is_blank(&state.hash))
     }
 
     pub(super) async fn order_trial(&self, request: TrialRequest) -> Result<TrialStage, ApplyRefusal> {
@@ -104,6 +109,17 @@ impl Shared {
         tokio::time::sleep(Duration::from_millis(limit_ms)).await;
     }
 
+    /// Waits for the end of an open trial, and returns whether the document stays. Nobody can confirm a machine that is off.
+    pub(super) async fn outlasts_trial(&self) -> bool {
+        if self.trial.stage() != TrialStage::Open {
+            return true;
+        }
+        let mut stages = self.trial.stage.subscribe();
+        let stage = stages.wait_for(|stage| *stage != TrialStage::Open).await.map(|stage| stage.clone());
+        tokio::time::sleep(ANSWER_TIME).await;
+        matches!(stage, Ok(TrialStage::Confirmed | TrialStage::Absent))
+    }
+
     /// An owner that reconnects after a revert must not apply the same document again.
     pub(super) fn check_trial(&self, request: &ApplyRequest) -> Result<(), ApplyRefusal> {
         match self.trial.stage() {
@@ -133,8 +149,6 @@ impl Shared {
 
         let continues = earlier.is_some();
         let sudo_before = terms.sudo_account.as_deref().map(|account| self.sudo_before(account, earlier.as_ref()));
-        // A damaged journal may have lost a complete document.
-        let is_first = terms.is_first && !self.facts(|facts| facts.has_lost_records);
         let former = match (earlier, current) {
             (Some(earlier), _) => {
                 // A revert now takes back both edits.
@@ -147,10 +161,10 @@ impl Shared {
                 self.complete_content();
                 current
             }
-            (None, None) if !is_first => return self.trial.close(),
+            (None, None) if !terms.is_first || self.may_be_in_use() => return self.trial.close(),
             (None, _) => self.blank_configuration(&terms),
         };
-        if former.is_blank() {
+        if terms.is_first || former.is_blank() {
             // A program that a revert has to keep would bring the tried settings into force.
             terms.access_programs.clear();
         }
@@ -203,6 +217,12 @@ impl Shared {
             offered_sources: Vec::new(),
             lineage: None,
         };
-        Ok(Some(Configuration { request, done: facts.done.into_values().collect(), lacks_origins, tables: None }))
+        Ok(Some(Configuration {
+            request,
+            done: facts.done.into_values().collect(),
+            lacks_origins,
+            tables: None,
+            iptables: None,
+        }))
     }
 }

@@ -52,11 +52,7 @@ impl Shared {
         // The firewall returns even if another step has failed.
         let applied = Box::pin(self.restore_steps_and_units(&trial, &former)).await;
         let opened = restore_access(&trial.terms.access_programs).await;
-        let complete_firewall = move |shared: &Self| {
-            let tables = trial.former.tables.as_ref();
-            tables.map_or(Ok(()), |tables| tables.restore_missing(&shared.machine, &shared.scratch))
-        };
-        let completed = self.restore_on_thread(complete_firewall).await;
+        let completed = self.restore_on_thread(move |shared| shared.complete_firewall(&trial.former)).await;
         applied.and(reopened).and(opened).and(completed).map_or_else(TrialStage::Failed, |()| TrialStage::Reverted)
     }
 
@@ -75,6 +71,12 @@ impl Shared {
                 && former.steps.iter().all(|known| known.hash != step.hash)
         };
         let tried = self.lock().run.clone().filter(|run| run.hash() != trial.former.request.hash);
+        if tried.is_some()
+            && trial.former.is_blank()
+            && let Err(error) = self.on_thread(Self::note_reverted_units).await
+        {
+            tracing::warn!(%error, "cannot record the units that the first document has started");
+        }
         let may_stop = !trial.former.request.origins.is_protected
             && tried.is_some_and(|run| !run.steps().iter().any(is_new_software));
         if let Err(error) = self.on_thread(move |shared| shared.release_units(may_stop)).await {

@@ -7,6 +7,7 @@ use muster_api::{ApplyRequest, TrialStage, TrialTerms};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::iptables::Iptables;
 use super::tables::Tables;
 use crate::apply::journal::Done;
 use crate::apply::steps::SudoRight;
@@ -35,6 +36,7 @@ pub(super) struct Configuration {
     pub(super) lacks_origins: bool,
     /// The firewall of a host that had no document.
     pub(super) tables: Option<Tables>,
+    pub(super) iptables: Option<Iptables>,
 }
 
 impl Configuration {

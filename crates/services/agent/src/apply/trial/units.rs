@@ -5,14 +5,18 @@ use std::io;
 use std::time::Duration;
 
 use muster_api::{TouchedUnit, TouchedUnits, TrialStage};
+use muster_cloudinit::{Item, items};
 use muster_types::host_facts::UNIT_FOLDERS;
 use serde::{Deserialize, Serialize};
 
+use super::commands::HAS_RUN;
 use super::stored::{Configuration, UNITS_FILE};
 use crate::apply::Shared;
 use crate::apply::steps::{Machine, systemd};
 use crate::node::records::{self, Loss};
 
+/// The units that ran when a first document was reverted, until the next document has its steps.
+const REVERTED_FILE: &str = "reverted-units.json";
 const ALL: [&str; 4] = ["*.service", "*.socket", "*.timer", "*.path"];
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,InvocationID,StateChangeTimestampMonotonic,NRestarts,ExecMainStatus,TriggeredBy,DropInPaths";
 /// Log-ins start and stop these.
@@ -84,13 +88,12 @@ impl Shared {
 
     fn complete_unit_record(&self, mut record: Record) -> io::Result<()> {
         let document = self.journal(|journal| journal.document())?;
-        let words: BTreeSet<&str> = document.split(|c: char| !c.is_alphanumeric() && !"-_@.".contains(c)).collect();
+        let words = words_of(&document);
         let now = states(&self.machine, &ALL)?;
         for name in record.before.keys().chain(now.keys()) {
             let before = record.before.get(name);
-            let is_named = words.contains(name.as_str()) || words.contains(name.trim_end_matches(".service"));
             if before.map(State::identity) != now.get(name).map(State::identity)
-                && (is_named || before.is_some_and(State::runs))
+                && (is_named(&words, name) || before.is_some_and(State::runs))
             {
                 record.touched.insert(name.clone());
             }
@@ -142,10 +145,48 @@ impl Shared {
 
     /// Starts and enables what the edit has stopped, disabled or broken. Returns whether there was any such unit.
     pub(super) fn start_former_units(&self) -> io::Result<bool> {
-        let former = self.former_units()?;
+        self.start_units(&self.former_units()?)
+    }
+
+    /// Runs before the revert of a first document stops them.
+    pub(super) fn note_reverted_units(&self) -> io::Result<()> {
+        self.note_touched_units()?;
+        let touched = self.unit_record()?.unwrap_or_default().touched;
+        let mut units = self.reverted_units()?.unwrap_or_default();
+        let now = states(&self.machine, &touched.iter().map(String::as_str).collect::<Vec<_>>())?;
+        units.extend(now.into_iter().filter(|(_, state)| state.runs()));
+        records::write(&self.folder.join(REVERTED_FILE), &units)
+    }
+
+    /// Starts those units again in place of the commands that count as done, as far as the document still names them.
+    pub(in crate::apply) fn restart_reverted_units(&self) -> io::Result<()> {
+        let run = self.lock().run.clone().filter(|run| !super::is_blank(run.hash()));
+        let Some((run, mut units)) = run.zip(self.reverted_units()?) else { return Ok(()) };
+        records::remove(&self.folder.join(REVERTED_FILE))?;
+        if !self.facts(|facts| facts.done.values().any(|done| done.detail.as_deref() == Some(HAS_RUN))) {
+            return Ok(());
+        }
+
+        let document = self.journal(|journal| journal.document())?;
+        let (words, declared) = (words_of(&document), items(run.steps()));
+        let has_step = |name: &str| {
+            [name, name.trim_end_matches(".service")]
+                .iter()
+                .any(|name| declared.contains(&Item::UnitState((*name).to_owned())))
+        };
+        units.retain(|name, _| is_named(&words, name) && !has_step(name));
+        self.start_units(&units).map(drop)
+    }
+
+    fn reverted_units(&self) -> io::Result<Option<BTreeMap<String, State>>> {
+        records::read_or_set_aside(&self.folder.join(REVERTED_FILE), Loss::Other)
+    }
+
+    /// Returns whether any of them needed it.
+    fn start_units(&self, former: &BTreeMap<String, State>) -> io::Result<bool> {
         let now = states(&self.machine, &former.keys().map(String::as_str).collect::<Vec<_>>())?;
         let mut results = Vec::new();
-        for (name, before) in &former {
+        for (name, before) in former {
             let Some(now) = now.get(name) else { continue };
             let order = |verb| {
                 systemd::ask(&self.machine, &[verb, "--quiet", "--", name]).map_err(|error| {
@@ -178,6 +219,14 @@ impl Shared {
     fn write_unit_record(&self, record: &Record) -> io::Result<()> {
         records::write(&self.folder.join(UNITS_FILE), record)
     }
+}
+
+fn words_of(document: &str) -> BTreeSet<&str> {
+    document.split(|c: char| !c.is_alphanumeric() && !"-_@.".contains(c)).collect()
+}
+
+fn is_named(words: &BTreeSet<&str>, unit: &str) -> bool {
+    words.contains(unit) || words.contains(unit.trim_end_matches(".service"))
 }
 
 fn unit_files(machine: &Machine) -> io::Result<BTreeSet<String>> {
