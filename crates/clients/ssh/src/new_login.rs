@@ -35,7 +35,7 @@ impl Client {
         }
         match problem_of_sudo(code.parse().ok(), messages, Problem::SudoPassword) {
             (Problem::SudoPassword, _) => Ok(Login::SudoWantsPassword),
-            (problem, detail) => Err(SshError::new(target, problem, detail)),
+            (problem, detail) => Ok(Login::WithoutRoot(SshError::new(target, problem, detail).to_string())),
         }
     }
 

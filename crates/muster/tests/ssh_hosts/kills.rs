@@ -17,7 +17,7 @@ while IFS= read -r line; do
 done | /usr/bin/ssh "$@"
 "#;
 /// `up` of one host has about so many calls of `ssh`, and so many events.
-const CALLS: usize = 13;
+const CALLS: usize = 16;
 const EVENTS: usize = 20;
 
 /// Returns whether the command was still running.

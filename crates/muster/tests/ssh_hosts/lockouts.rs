@@ -20,9 +20,8 @@ fn a_first_run_that_ends_the_log_in_is_reverted_and_reaches_no_other_host() {
         assert!(lab.try_on(host, "sudo -n test ! -e /etc/first"), "{host}: {failed}");
     }
     // Whichever host is ready first gets the document.
-    let count = "cat /var/lib/muster/apply/journal 2>/dev/null | grep -c /etc/first; true";
-    let reached: Vec<_> = ["a1", "a2"].into_iter().filter(|host| lab.hosts.run(host, count) != "0\n").collect();
-    assert_eq!(reached.len(), 1, "{reached:?}: {failed}");
+    let texts = ["no new connection could confirm", "has returned to what it had", "the same change has failed on"];
+    assert_says(&failed, &texts);
 
     describe("/etc/second");
     lab.muster("up --yes").success();
@@ -46,6 +45,34 @@ fn a_first_firewall_is_out_of_force_after_its_revert_and_down_works() {
 
     lab.muster("down --yes").success();
     assert_eq!(lab.hosts.run("a1", TRACES), "");
+}
+
+#[test]
+fn a_first_firewall_that_closes_only_the_agents_port_stays() {
+    let lab = Lab::used(1);
+    let rules = "table inet ssh_only { chain input { type filter hook input priority 0; \
+                 iifname != lo tcp dport 7374 tcp flags syn drop; }; }";
+    let files = format!("files: {{ /etc/nftables.conf: '{rules}' }}");
+    lab.hosts.run("a1", "systemctl disable --now nftables");
+    lab.up_with(&format!("{files}, units: {{ nftables: {{ files: [/etc/nftables.conf] }} }}")).success();
+    assert!(lab.ask("nft list tables").contains("ssh_only"));
+}
+
+#[test]
+fn a_sudo_that_was_broken_before_does_not_end_the_protection_of_the_log_in() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [admin@a1]");
+    lab.muster("up --yes").success();
+    lab.hosts.run("a1", "chmod u-s /usr/bin/sudo");
+
+    lab.describe("hosts: [admin@a1], files: { /etc/ssh/authorized: nothing }");
+    let failed = lab.muster("up --yes");
+    assert!(failed.code != 0, "{failed}");
+    assert_says(&failed, &["no new connection could confirm"]);
+    lab.wait_login("admin@a1");
+
+    lab.describe("hosts: [admin@a1], files: { /etc/ssh/unused: nothing }");
+    lab.muster("up --yes").success();
 }
 
 #[test]

@@ -231,12 +231,14 @@ pub trait Provider: Send + Sync {
 }
 
 /// How far a new log-in has got.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Login {
     /// It has all the rights that the provider needs.
     Complete,
     /// `sudo` asks for a password, which it also does if the account has no right. Only the agent can tell the two apart.
     SudoWantsPassword,
+    /// The account logs in, but `sudo` refuses, for this reason.
+    WithoutRoot(String),
 }
 
 /// Connects to addresses that may exist only inside the provider's network.
@@ -264,7 +266,7 @@ pub trait Dialer: Send + Sync {
     async fn ping(&self, address: IpAddr) -> std::io::Result<()>;
 
     /// If the provider needs SSH to reach or repair the machine: logs in without using any open connection or any password.
-    /// On an existing host, it also becomes root.
+    /// On an existing host, it also becomes root. An error of the kind `PermissionDenied` does not end by waiting.
     async fn log_in_anew(&self, _machine: &MachineId) -> std::io::Result<Login> {
         Ok(Login::Complete)
     }

@@ -13,8 +13,8 @@ pub use documents::{
 };
 pub use stored_text::StoredText;
 pub use types::{
-    ClusterRecord, Drained, Expiry, FormerRecord, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord,
-    ProviderChoice, ProviderRecord, Reading, Revision, StoreError, TrialRecord,
+    ClusterRecord, Drained, Expiry, FormerRecord, Intent, IntentAction, IntentId, Lease, LeaseHolder, LoginDefect,
+    NodeRecord, ProviderChoice, ProviderRecord, Reading, Revision, StoreError, TrialRecord,
 };
 
 use async_trait::async_trait;

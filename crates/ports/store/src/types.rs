@@ -235,6 +235,17 @@ pub struct NodeRecord {
     /// Set from its first change in a rollout until that rollout has succeeded, or the node is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<Box<TrialRecord>>,
+    /// What has failed in the last new log-in before a change, and so says nothing about that change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_defect: Option<LoginDefect>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LoginDefect {
+    NoLogin,
+    /// The account logs in, but cannot become root.
+    NoRoot,
 }
 
 /// A node's part in a rollout that has not ended.

@@ -203,13 +203,40 @@ impl HostDialer {
             return SshDialer::new(session).connect(address).await;
         }
         if let Some(way) = self.known(&record.token) {
-            return way.connect(address).await;
+            let is_last_resort = matches!(&way, HostRoute::Through(session, _) if *session.target() == record.target);
+            if is_last_resort || address.port() != AGENT_PORT {
+                return way.connect(address).await;
+            }
+            return Box::pin(self.connect_with_fallback(record, &way, address)).await;
         }
         if let Some(route) = &record.route
             && let Ok(stream) = self.follow(record, route, address).await
         {
             return Ok(stream);
         }
+        self.connect_by_login(record, address).await
+    }
+
+    /// A change may have closed the agent's port for all but the host itself. The error is that of the known way.
+    async fn connect_with_fallback(
+        &self,
+        record: &Record,
+        way: &HostRoute,
+        address: SocketAddr,
+    ) -> io::Result<TcpStream> {
+        let mut known = std::pin::pin!(way.connect(address));
+        match timeout(TRIAL_TIMEOUT, &mut known).await {
+            Ok(Ok(stream)) => Ok(stream),
+            Ok(Err(error)) => self.connect_by_login(record, address).await.or(Err(error)),
+            // It may only be slow. The way that loses is dropped with its connection.
+            Err(_) => tokio::select! {
+                result = &mut known => result,
+                Ok(stream) = self.connect_by_login(record, address) => Ok(stream),
+            },
+        }
+    }
+
+    async fn connect_by_login(&self, record: &Record, address: SocketAddr) -> io::Result<TcpStream> {
         let session = self.client.connect(&record.target).await.map_err(unreachable)?;
         self.discover_route(&session, &record.token, address).await
     }
@@ -245,7 +272,13 @@ impl Dialer for HostDialer {
     async fn log_in_anew(&self, machine: &MachineId) -> io::Result<Login> {
         let record = self.record_of(machine)?;
         let resolved = self.resolve(&record.target).await?;
-        let login = self.client.become_root_anew(&record.target, &resolved).await.map_err(unreachable)?;
+        let login = self.client.become_root_anew(&record.target, &resolved).await.map_err(|error| {
+            if error.problem.is_temporary() {
+                unreachable(error)
+            } else {
+                io::Error::new(io::ErrorKind::PermissionDenied, error)
+            }
+        })?;
         if let Some(witness) = self.witness.as_ref().filter(|_| is_this_host(&record)) {
             muster_ssh::witness::ask(witness).await?;
         }

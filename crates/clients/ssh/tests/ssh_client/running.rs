@@ -43,7 +43,8 @@ async fn a_new_log_in_becomes_root_or_tells_why_not() {
     assert_eq!(anew("nobody-there", "a1").await, Err(Problem::Denied));
 
     place.hosts.run("a1", "chmod u-s /usr/bin/sudo; usermod --shell /bin/false plain");
-    assert_eq!(anew("admin", "a1").await, Err(Problem::SudoRefused));
+    let refused = anew("admin", "a1").await;
+    assert!(matches!(&refused, Ok(Login::WithoutRoot(reason)) if reason.contains("may not use `sudo`")), "{refused:?}");
     assert_eq!(anew("plain", "a1").await, Err(Problem::NoShell));
 }
 

@@ -111,6 +111,7 @@ impl Rollout {
                 let group = self.group_of.get(node).cloned().unwrap_or_else(|| node.group());
                 self.first_run.add(node, &group, can_log_in, needs_others)
             }
+            Event::Stalled | Event::Incomplete => self.first_run.handle(node, event),
             Event::Applied | Event::Confirmed | Event::LockedOut if self.first_run.has(node) => {
                 self.first_run.handle(node, event)
             }

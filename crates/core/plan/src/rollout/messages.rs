@@ -15,6 +15,10 @@ pub enum Event {
         /// Its steps may need other hosts, so it cannot go alone.
         needs_others: bool,
     },
+    /// A step of its first document does not end, and may be waiting for another host.
+    Stalled,
+    /// It keeps a first document whose steps have failed or have not ended, which proves nothing about the later steps.
+    Incomplete,
     /// Its trial has yet to begin. May be answered by `LogIn`.
     Preparing,
     /// A new log-in was tried without the edit. After a revert, it may be answered by `Apply`.
@@ -23,7 +27,7 @@ pub enum Event {
     Applied,
     /// `is_conclusive`: it was watched, and nothing that it runs was broken before. Answered by `Confirm`.
     Checked { is_conclusive: bool },
-    /// For a host with its first document, it is answered by `Check`, when the other hosts of the group have their steps.
+    /// For a host with its first document, it is answered by `Check`, when the hosts that it has delayed have their steps.
     Confirmed,
     /// The owner is locked out: a log-in or the confirmation has failed. May be answered by `Revert`.
     LockedOut,

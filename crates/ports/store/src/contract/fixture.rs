@@ -69,6 +69,7 @@ pub fn node(index: u32) -> NodeRecord {
         agent_release: None,
         is_upgrading: false,
         failed_in_update: None,
+        login_defect: None,
         updating_since: None,
         trial: None,
         keep: false,

@@ -49,8 +49,9 @@ pub(crate) async fn bring_into_force(node: &mut NodeRun<'_>) -> Result<(), Stop>
 }
 
 async fn try_and_confirm(node: &mut NodeRun<'_>, program: &str) -> Result<(), Stop> {
+    let _slot = node.run.access_slots.acquire().await;
     let hook =
         Hook { on: vec![node.name().clone()], each: false, command: format!("{program} try"), timeout: TRY_LIMIT };
     drain::run_hook(node, "access", &hook, TRY_LIMIT).await?;
-    confirm(node, Subject::Access(program), CONFIRM_LIMIT).await
+    confirm(node, Subject::Access(program), CONFIRM_LIMIT, Duration::ZERO).await
 }

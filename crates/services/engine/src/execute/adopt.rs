@@ -212,6 +212,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         agent_release: reply.map(|reply| reply.version.clone()),
         is_upgrading: false,
         failed_in_update: None,
+        login_defect: None,
         updating_since: None,
         trial: None,
         keep: may_be_protected(reply),

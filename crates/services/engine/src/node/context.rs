@@ -390,6 +390,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         agent_release: None,
         is_upgrading: false,
         failed_in_update: None,
+        login_defect: None,
         updating_since: None,
         trial: None,
         keep: run.protected_without_record.contains(&action.node),

@@ -47,6 +47,8 @@ use crate::run::stragglers::StragglerDetector;
 const LOGINS_MAX: usize = 8;
 /// Log-ins ahead of a change leave room for those that confirm one.
 const EARLY_LOGINS_MAX: usize = LOGINS_MAX / 2;
+/// Settings for access are undone after a minute, so they must not wait long for their log-in.
+const ACCESS_TRIALS_MAX: usize = LOGINS_MAX * 2;
 
 /// What every step of a run needs.
 #[derive(Clone, Copy)]
@@ -108,6 +110,7 @@ pub(crate) struct Run<'a> {
     pub(crate) replacing: BTreeSet<GroupName>,
     pub(crate) login_slots: Semaphore,
     pub(crate) early_login_slots: Semaphore,
+    pub(crate) access_slots: Semaphore,
     /// The nodes that an operator has drained before the run.
     pub(crate) drained: Vec<&'a NodeName>,
     /// The nodes that get a machine for one that has disappeared, until they claim their data anew.
@@ -173,6 +176,7 @@ impl<'a> Run<'a> {
             turns: SharedTurns::new(rules),
             login_slots: Semaphore::new(LOGINS_MAX),
             early_login_slots: Semaphore::new(EARLY_LOGINS_MAX),
+            access_slots: Semaphore::new(ACCESS_TRIALS_MAX),
             resuming,
             with_lost_data: plan.map(|plan| recreated(observation, plan)).unwrap_or_default().into(),
             drained: drained.map(|record| &record.name).collect(),

@@ -96,6 +96,7 @@ fn harmless_paths_are_outside_all_that_a_log_in_uses() {
         (false, "/etc/nsswitch.conf /etc/passwd /etc/shadow /etc/group /etc/sssd/sssd.conf /var/run/nologin"),
         (false, "/etc/sudoers /etc/sudoers.d/ops /etc/profile.d/a.sh /etc/bash.bashrc /etc/shells /etc/environment"),
         (false, "/etc/hosts.deny /etc/resolv.conf /etc/netplan/a.yaml /etc/NetworkManager/a /etc/nftables.conf"),
+        (false, "/var/lib/extrausers/passwd /var/db/passwd.db /etc/yp.conf /etc/openvpn/a.conf /var/spool/cron/root"),
         (false, "/proc/sys/net/ipv4/ip_forward /etc/sysctl.d/a.conf /etc//ssh/sshd_config /srv/../etc/sudoers /"),
     ] {
         for path in paths.split(' ') {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_api::{ConfigPhase, TrialOrder, TrialStage, TrialTerms};
 use muster_plan::Verb;
 use muster_plan::rollout::{Event, Failure, Order, Role};
-use muster_stdx::Backoff;
+use muster_provider::Login;
 use muster_types::{NodeName, Phase, fold};
 
 use super::certificates::{Moment, take_back};
@@ -14,14 +14,11 @@ use crate::agents::link::AgentLink;
 use crate::inspect::health_checks::wait_for_checks;
 use crate::node::checks::watch;
 use crate::node::context::NodeRun;
-use crate::node::trial::confirmation::{self, log_in, log_in_to};
-use crate::node::trial::{self, agent_of};
+use crate::node::trial::login::{self, log_in, log_in_to};
+use crate::node::trial::{self, agent_of, confirmation};
 use crate::planning::rollout::{GuardedChange, RepairChecks};
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
-
-/// After failed log-ins, sshd may refuse their address for a while.
-const LOGIN_PENALTY: Duration = Duration::from_secs(30);
 
 /// How a trial has ended without a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,7 +60,7 @@ pub(in crate::execute) async fn wait_for_batch(node: &mut NodeRun<'_>) -> Result
                 slot = run.early_login_slots.acquire() => slot,
             };
             // The wait is free for this log-in. One that fails is tried again just before the change.
-            if log_in_to(run, machine.as_ref()).await.is_ok() {
+            if matches!(log_in_to(run, machine.as_ref()).await, Ok(Login::Complete | Login::SudoWantsPassword)) {
                 run.rollout.tell(name, Event::LoginTried { works: true });
             }
         }
@@ -98,11 +95,13 @@ pub(in crate::execute) async fn begin_trial(
         return Ok(());
     }
 
+    // Otherwise each edit of plain files would find that defect again, by a series of failed log-ins and a revert.
+    let had_defect = node.record.login_defect.is_some() && rollout.read(|machine| machine.may_log_in(name));
     // An unfinished edit may have locked the owner out already.
     if node.record.trial.as_ref().is_some_and(|trial| trial.needs_login && trial.is_pending) {
         rollout.tell(name, Event::LoginTried { works: true });
-    } else if rollout.tell(name, Event::Preparing) == Some(Order::LogIn) {
-        let works = log_in(node).await.is_ok();
+    } else if rollout.tell(name, Event::Preparing) == Some(Order::LogIn) || had_defect {
+        let works = login::probe(node).await.is_ok();
         rollout.tell(name, Event::LoginTried { works });
     }
 
@@ -153,7 +152,8 @@ pub(in crate::execute) async fn end_trial(node: &mut NodeRun<'_>) -> Result<Tria
     if !node.is_on_trial() {
         return Ok(TrialEnd::Done);
     }
-    let fault = match Box::pin(confirmation::confirm_trial(node, logs_in)).await {
+    let reboots = node.action.steps.iter().any(|step| step == "power_state");
+    let fault = match Box::pin(confirmation::confirm_trial(node, logs_in, reboots)).await {
         Ok(()) => {
             rollout.tell(name, Event::Confirmed);
             return Ok(TrialEnd::Done);
@@ -183,15 +183,12 @@ async fn log_in_without_edit(node: &mut NodeRun<'_>) -> Result<Option<bool>, Sto
     node.trial.send_replace(None);
     trial::reset_document(&mut node.record);
 
-    let mut backoff = Backoff::from_millis(1000, 8000).within(LOGIN_PENALTY);
-    while log_in(node).await.is_err() {
-        if !backoff.wait().await {
-            // The next trial must not take this one for a lockout of an earlier run.
-            node.record.trial.iter_mut().for_each(|trial| trial.needs_login = false);
-            return Ok(Some(false));
-        }
+    let works = login::probe_after_revert(node).await.is_ok() && node.record.login_defect.is_none();
+    if !works {
+        // The next trial must not take this one for a lockout of an earlier run.
+        node.record.trial.iter_mut().for_each(|trial| trial.needs_login = false);
     }
-    Ok(Some(true))
+    Ok(Some(works))
 }
 
 /// Tells the rollout of the node's failure, and ends its trial. The end of the run collects the result of a revert.

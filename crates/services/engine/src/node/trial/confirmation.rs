@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use muster_api::{HAS_LOST_SUDO, TrialOrder, TrialStage};
-use muster_provider::Login;
-use muster_stdx::{Backoff, chain};
-use muster_types::{MachineId, Phase};
-use tokio::time::{Instant, timeout};
+use muster_api::{TrialOrder, TrialStage};
+use muster_stdx::Backoff;
+use muster_types::Phase;
+use tokio::time::Instant;
 
 use crate::agents::script::{NodeScript, Output, ScriptError};
 use crate::node::context::NodeRun;
+use crate::node::trial::login::{Refusal, log_in};
 use crate::node::trial::{agent_of, confirm_within};
-use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
 use crate::run::trial_agent::{ANSWER_LIMIT, TrialAgent};
 
@@ -28,24 +27,35 @@ pub(crate) enum Subject<'a> {
 
 enum Miss {
     Silent(String),
-    Refused(String),
+    Refused(Refusal),
     TooLate,
 }
 
 /// Ends the node's trial. After a failure, that is still open, or the node has reverted by itself.
-pub(crate) async fn confirm_trial(node: &mut NodeRun<'_>, needs_login: bool) -> Result<(), Stop> {
+pub(crate) async fn confirm_trial(node: &mut NodeRun<'_>, needs_login: bool, reboots: bool) -> Result<(), Stop> {
     let config = node.run.config;
-    let reboots = node.action.steps.iter().any(|step| step == "power_state");
     let machine = node.record.machine.as_ref().filter(|_| reboots);
     let boot = machine.map_or(Duration::ZERO, |machine| config.providers.of(machine).properties().boot_timeout);
 
     let limit = confirm_within(node) + config.limits.reach + boot;
-    confirm(node, Subject::Configuration { needs_login }, limit).await?;
+    // The agent also answers while sshd stops or starts. A first document often restarts a host, or its jump host.
+    let patience = match &node.record.document_hash {
+        _ if reboots => limit,
+        None => confirm_within(node),
+        Some(_) => Duration::ZERO,
+    };
+    confirm(node, Subject::Configuration { needs_login }, limit, patience).await?;
     node.trial.send_replace(None);
     Ok(())
 }
 
-pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit: Duration) -> Result<(), Stop> {
+/// `patience`: how long refusals may go on that can end by themselves.
+pub(crate) async fn confirm(
+    node: &mut NodeRun<'_>,
+    subject: Subject<'_>,
+    limit: Duration,
+    patience: Duration,
+) -> Result<(), Stop> {
     let (what, step) = match subject {
         Subject::Configuration { .. } => ("its configuration", "confirmation"),
         Subject::Access(_) => ("its settings for access", "access"),
@@ -54,18 +64,27 @@ pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit:
 
     let agent = agent_of(node)?;
     let mut backoff = Backoff::from_millis(250, 2000).until(Instant::now() + limit);
-    let mut refusals = 0;
+    let (mut refusals, mut is_lasting, mut refused_since) = (0, false, None);
     let cause = loop {
         let cause = match attempt(node, agent, subject).await {
             Ok(()) => return Ok(()),
             Err(Miss::TooLate) => break "it could not be reached until its time was over".to_owned(),
-            Err(Miss::Silent(cause)) => cause,
-            Err(Miss::Refused(cause)) => {
-                refusals += 1;
+            Err(Miss::Silent(cause)) => {
+                // A host that boots refuses before and after its silence.
+                refused_since = None;
                 cause
             }
+            Err(Miss::Refused(refusal)) => {
+                refusals += 1;
+                is_lasting |= refusal.is_lasting;
+                let is_late = refused_since.get_or_insert_with(Instant::now).elapsed() >= patience;
+                if refusals >= REFUSALS_MAX && (is_lasting || is_late) {
+                    break refusal.cause;
+                }
+                refusal.cause
+            }
         };
-        if refusals == REFUSALS_MAX || !backoff.wait().await {
+        if !backoff.wait().await {
             break cause;
         }
     };
@@ -76,29 +95,6 @@ pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit:
     Err(Fault { step: Some(step.to_owned()), ..Fault::new(reason, hint) }.into())
 }
 
-/// Logs in anew, and becomes root. Succeeds at once if the provider needs no log-in.
-pub(crate) async fn log_in(node: &NodeRun<'_>) -> Result<(), String> {
-    let login = log_in_to(node.run, node.record.machine.as_ref()).await?;
-    if login == Login::Complete || !node.is_on_trial() {
-        return Ok(());
-    }
-
-    let link = node.link().map_err(|_| "it has no address")?;
-    let answer = timeout(ANSWER_LIMIT, link.ask(&HAS_LOST_SUDO, &())).await.map_err(|_| "no answer")?;
-    if answer.map_err(|error| error.to_string())? {
-        return Err("the account may no longer use `sudo`".to_owned());
-    }
-    Ok(())
-}
-
-pub(crate) async fn log_in_to(run: &Run<'_>, machine: Option<&MachineId>) -> Result<Login, String> {
-    let Some(machine) = machine else { return Ok(Login::Complete) };
-    let _slot = run.login_slots.acquire().await;
-    let dialer = run.config.providers.of(machine).own_dialer();
-    let result = timeout(ANSWER_LIMIT, dialer.log_in_anew(machine)).await.map_err(|_| "no answer")?;
-    result.map_err(|error| chain(&error))
-}
-
 /// The log-in comes first: the confirmation fails if the change was undone meanwhile.
 async fn attempt(node: &NodeRun<'_>, agent: TrialAgent<'_>, subject: Subject<'_>) -> Result<(), Miss> {
     match subject {
@@ -107,6 +103,7 @@ async fn attempt(node: &NodeRun<'_>, agent: TrialAgent<'_>, subject: Subject<'_>
             let order = if login.is_ok() { TrialOrder::Confirm } else { TrialOrder::Extend };
             match agent.order(order).await.map_err(|error| Miss::Silent(error.to_string()))? {
                 TrialStage::Open | TrialStage::Confirmed => login.map_err(Miss::Refused),
+                TrialStage::Absent if !node.is_on_trial() => login.map_err(Miss::Refused),
                 _ => Err(Miss::TooLate),
             }
         }
@@ -115,9 +112,9 @@ async fn attempt(node: &NodeRun<'_>, agent: TrialAgent<'_>, subject: Subject<'_>
             let link = agent.config.links.node(agent.node, agent.address);
             match NodeScript::new(&format!("{program} confirm"), ANSWER_LIMIT).output(&*link).await {
                 Ok(Output { code: 0, .. }) => Ok(()),
-                Ok(Output { last_line, .. }) => Err(Miss::Refused(last_line)),
+                Ok(Output { last_line, .. }) => Err(Miss::Refused(Refusal::lasting(last_line))),
                 Err(ScriptError::TimedOut) => Err(Miss::Silent("no answer".to_owned())),
-                Err(error) => Err(Miss::Refused(error.to_string())),
+                Err(error) => Err(Miss::Refused(Refusal::lasting(error.to_string()))),
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Begins, extends and ends the trial of a node's document, and ends access ahead of that document.
 
 pub(crate) mod confirmation;
+pub(crate) mod login;
 
 use std::convert::Infallible;
 use std::net::IpAddr;
