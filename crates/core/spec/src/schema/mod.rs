@@ -284,7 +284,7 @@ fn rollout() -> Value {
         ),
     ]);
     json!({
-        "description": "Whether an edit goes to one node first, and is taken back if it fails; on by default",
+        "description": "Whether an edit, or the first run on existing hosts, goes to one node first, and is taken back if it fails; on by default",
         "anyOf": [{"type": "boolean"}, object("", settings)],
     })
     .example(false)
