@@ -22,6 +22,8 @@ pub(crate) struct ContentStore {
     folder: PathBuf,
     /// Held for each change of the folder.
     transfer: Mutex<Transfer>,
+    /// What was needed at the last clean-up, if nothing has arrived since.
+    tidied_for: Mutex<Option<BTreeSet<Named>>>,
 }
 
 /// What the owner has sent since it last asked what is missing.
@@ -56,7 +58,7 @@ pub(crate) enum ContentError {
 impl ContentStore {
     /// Creates nothing yet.
     pub(crate) fn new(folder: PathBuf) -> Self {
-        Self { folder, transfer: Mutex::default() }
+        Self { folder, transfer: Mutex::default(), tidied_for: Mutex::default() }
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -114,6 +116,7 @@ impl ContentStore {
     /// A request can be repeated. After a failure, no partial file is left.
     pub(crate) fn put(&self, pieces: &[Piece]) -> Result<(), ContentError> {
         let mut transfer = self.transfer.lock();
+        self.tidied_for.lock().take();
         let hashes: Result<Vec<ContentHash>, _> = pieces.iter().map(|piece| piece.hash.parse()).collect();
         let hashes = hashes.map_err(|_| ContentError::Mismatch)?;
         self.expect(&hashes.iter().copied().map(Named::File).collect::<Vec<_>>())?;
@@ -171,6 +174,7 @@ impl ContentStore {
         fill: impl FnOnce(&std::fs::File) -> io::Result<bool>,
     ) -> io::Result<()> {
         let _transfer = self.transfer.lock();
+        self.tidied_for.lock().take();
         muster_stdx::create_private_dir(&self.folder)?;
         if content.size > Room::of(&self.folder)?.bytes {
             return Err(io::ErrorKind::StorageFull.into());
@@ -218,8 +222,13 @@ impl ContentStore {
         let transfer = self.transfer.lock();
         let mut named = self.expected()?;
         named.extend(in_use()?);
+        let mut tidied_for = self.tidied_for.lock();
+        if tidied_for.as_ref() == Some(&named) {
+            return Ok(());
+        }
+
         let mut kept = BTreeSet::new();
-        for one in named {
+        for &one in &named {
             let (Named::File(hash) | Named::Tree(hash)) = one;
             kept.insert(hash);
             if let Named::Tree(_) = one
@@ -233,7 +242,9 @@ impl ContentStore {
             let hash = path.file_stem().and_then(|stem| stem.to_str()?.parse::<ContentHash>().ok());
             let is_abandoned = |hash: &ContentHash| path.extension().is_some() && !transfer.partial.contains_key(hash);
             hash.is_some_and(|hash| kept.contains(&hash) && !is_abandoned(&hash))
-        })
+        })?;
+        *tidied_for = Some(named);
+        Ok(())
     }
 
     /// At the start of the agent, which cannot continue the transfers of its former process.

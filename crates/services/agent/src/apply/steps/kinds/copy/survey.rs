@@ -67,6 +67,8 @@ struct Surveyor<'a> {
     recorded: &'a Recorded,
     tolerance: Tolerance,
     ids: Option<Ids>,
+    /// Of the agent.
+    own_ids: Ids,
     default: [u32; 3],
     is_existing_host: bool,
     shared: SharedFolders,
@@ -136,6 +138,7 @@ impl<'a> Surveyor<'a> {
             recorded,
             tolerance,
             ids,
+            own_ids: Ids::own(),
             default: [mode, own.user.unwrap_or(0), own.group.unwrap_or(0)],
             is_existing_host: Ledger::of(&recorded.machine).is_some(),
             shared: Ledger::on(&recorded.machine).shared_folders(),
@@ -187,7 +190,7 @@ impl<'a> Surveyor<'a> {
     fn creation(&self, wanted: &Wanted, target: Option<Name>) -> Task {
         let Ids { user, group } = self.ids.filter(|_| wanted.kind != Kind::Folder).unwrap_or(Ids::UNCHANGED);
         let entry = Entry { named: [wanted.mode, user, group], target, ..Entry::new(wanted.kind.clone(), Origin::New) };
-        let access = (wanted.mode.unwrap_or(self.default[0]), self.ids.unwrap_or_else(Ids::own));
+        let access = (wanted.mode.unwrap_or(self.default[0]), self.ids.unwrap_or(self.own_ids));
         Task { name: wanted.name.clone(), entry, action: Action::Create, access, found_bytes: 0, is_of_host: false }
     }
 
