@@ -135,6 +135,7 @@ impl Reader<'_> {
 
     fn whole_files(&mut self, path: Spanned<String>, form: &'static str, map: &mut MapReader<'_>) -> Option<()> {
         let file = self.without_content(path, map);
+        let follows_links = map.optional("follow_links", self.out);
         if form == "content" {
             let text = map.field(form)?.single(
                 "a text",
@@ -145,7 +146,6 @@ impl Reader<'_> {
         }
 
         let name: Spanned<String> = map.optional(form, self.out)?;
-        let follows_links = if form == "source" { map.optional("follow_links", self.out) } else { None };
         match self.copying(form, &name, &file, follows_links) {
             Copying::ByHash(tree @ CopySource::Tree { .. }) => return self.add_tree(tree, file),
             Copying::ByHash(source) => return self.add(RecipeFile { content: FileContent::Copy(source), ..file }),

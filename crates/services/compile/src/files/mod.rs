@@ -24,6 +24,9 @@ pub const READ_BYTES_MAX: u64 = 4 << 20;
 pub const RECIPE_ENTRIES_MAX: usize = 10_000;
 /// The most levels of folders in a recipe, and in a tree with a step for each file.
 pub const FOLDER_DEPTH_MAX: usize = 16;
+/// Up to these sizes, each configuration file of a tree is a step, which knows about packages and can be examined.
+pub const SMALL_TREE_BYTES: u64 = 1 << 20;
+pub const SMALL_TREE_ENTRIES: usize = 1000;
 
 /// The files that one cluster file may refer to. A file that it may not refer to is missing. As a source of content, it has
 /// what it has scanned.

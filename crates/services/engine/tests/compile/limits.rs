@@ -6,7 +6,8 @@ use muster_cloudinit::content::{FILE_BYTES_MAX, INLINE_BYTES_MAX, TREE_ENTRIES_M
 use muster_doc::NODES_MAX;
 use muster_doc::template::{LEVELS_MAX, OUTPUT_BYTES_MAX, RENDERED_BYTES_MAX, SHALLOW_LEVELS_MAX};
 use muster_engine::compile::files::{
-    FOLDER_DEPTH_MAX, READ_BYTES_MAX, RECIPE_ENTRIES_MAX, TREE_BYTES_MAX, TREE_DEPTH_MAX,
+    FOLDER_DEPTH_MAX, READ_BYTES_MAX, RECIPE_ENTRIES_MAX, SMALL_TREE_BYTES, SMALL_TREE_ENTRIES, TREE_BYTES_MAX,
+    TREE_DEPTH_MAX,
 };
 
 const PAGE: &str = include_str!("../../../../../docs/reference/limits.md");
@@ -17,6 +18,7 @@ fn the_manual_has_the_limits_of_the_program() {
         format!("{} GiB", FILE_BYTES_MAX >> 30),
         format!("{} GiB; {TREE_ENTRIES_MAX} files links and folders; {TREE_DEPTH_MAX} levels", TREE_BYTES_MAX >> 30),
         format!("{} KiB", INLINE_BYTES_MAX >> 10),
+        format!("{} MiB of small files; {SMALL_TREE_ENTRIES} entries", SMALL_TREE_BYTES >> 20),
         format!("{} MiB", READ_BYTES_MAX >> 20),
         format!("{} MiB; {NODES_MAX} values", DOCUMENT_BYTES_MAX >> 20),
         format!("{STEPS_MAX}"),

@@ -10,14 +10,10 @@ use muster_recipe::CopySource;
 
 use super::{Placed, files_of};
 use crate::Compiled;
-use crate::files::READ_BYTES_MAX;
+use crate::files::{READ_BYTES_MAX, SMALL_TREE_BYTES, SMALL_TREE_ENTRIES};
 use crate::from_recipe::pieces::VERBATIM;
 use crate::group::Part;
 use crate::load::Verbatim;
-
-/// Up to these sizes, each configuration file of a tree is a step, which knows about packages and can be examined.
-const SMALL_TREE_BYTES: u64 = 1 << 20;
-const SMALL_TREE_ENTRIES: usize = 1000;
 
 /// A file of a copy that becomes an entry of `write_files`.
 pub(super) struct Text {
