@@ -73,6 +73,8 @@ fn a_sudo_that_was_broken_before_does_not_end_the_protection_of_the_log_in() {
 
     lab.describe("hosts: [admin@a1], files: { /etc/ssh/unused: nothing }");
     lab.muster("up --yes").success();
+    // `down` needs it.
+    lab.hosts.run("a1", "chmod u+s /usr/bin/sudo");
 }
 
 #[test]
