@@ -3,7 +3,6 @@
 mod clusters;
 pub mod commands;
 mod copies;
-mod event_cursor;
 mod events;
 pub mod files;
 mod identity;

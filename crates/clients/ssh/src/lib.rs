@@ -13,7 +13,6 @@ mod dialer;
 mod error;
 mod host_keys;
 pub mod install;
-mod latency;
 mod new_login;
 mod once;
 mod output;

@@ -10,7 +10,6 @@ use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 
 use crate::connection::Connection;
-use crate::install::copy::ProgramCopy;
 use crate::output::read_bounded;
 use crate::script::{as_argument, unframe};
 use crate::shell::Shell;
@@ -53,6 +52,14 @@ pub(crate) enum Rights {
     /// Those of the account.
     Own,
     Sudo(Option<Redacted<String>>),
+}
+
+/// A copy of this program on the host, whose hash has been checked.
+#[derive(Debug, Clone)]
+pub(crate) struct ProgramCopy {
+    pub(crate) path: String,
+    /// Owner, mode, inode, size and time. Another process may get the number of the one that has held the copy.
+    pub(crate) identity: String,
 }
 
 /// The path and mode of a file on a host.

@@ -4,7 +4,6 @@ pub mod access;
 mod agent;
 mod bootstrap;
 pub mod certificates;
-mod change_rules;
 pub mod check_text;
 mod condition;
 mod configuration;
@@ -17,7 +16,6 @@ mod kept;
 pub mod lineage;
 pub mod machine;
 mod membership;
-mod revocation;
 pub mod rotation;
 mod route;
 pub mod sentences;
@@ -31,13 +29,14 @@ pub use agent::{
     Ticket, WindowSize,
 };
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
-pub use change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
 pub use condition::{Condition, HealthState};
+pub use configuration::change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
 pub use configuration::port_filter;
 pub use configuration::preview::{
     ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,
     PREVIEW, Preview, PreviewRequest, StepRefusal,
 };
+pub use configuration::revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use configuration::trial::{
     HAS_LOST_SUDO, TOUCHED_UNITS, TRIAL, TouchedUnit, TouchedUnits, TrialOrder, TrialRequest, TrialStage, TrialTerms,
 };
@@ -53,6 +52,5 @@ pub use membership::{
     KeysRequest, MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, QueryEvent,
     SuspicionReport, TagsRequest, View,
 };
-pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus, WorkerState};

@@ -20,9 +20,9 @@ use super::assemble::{finish, known, reading, rejected, unknown_image, wanted, w
 use super::context::{ClusterView, LastView, NodeValue, note_missing};
 use super::files::Files;
 use super::group::Group;
-use super::layers::{Folders, unknown_profile};
+use super::group::placement::{Placement, of_variant};
+use super::load::layers::{Folders, unknown_profile};
 use super::load::sources_hash;
-use super::placement::{Placement, of_variant};
 use super::render::NodeConfig;
 use super::render::copies::RenderedCopies;
 use super::{Compiled, Options, Rejected, RenderFault, functions};

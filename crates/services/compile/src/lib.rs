@@ -5,7 +5,6 @@
 //! files through [`files::Files`].
 
 mod assemble;
-mod catalog;
 mod context;
 mod cycles;
 mod desired;
@@ -17,11 +16,9 @@ mod group;
 mod handlers;
 mod hosts;
 mod kept_defaults;
-mod layers;
 mod load;
 mod merge;
 pub mod migrations;
-mod placement;
 pub mod redact;
 mod render;
 mod secrets;
@@ -42,10 +39,9 @@ use muster_spec::ClusterSpec;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
-use layers::Folders;
+use load::layers::Folders;
 
 pub use assemble::{SECTIONS, cluster_name, compile, compile_retaining};
-pub use catalog::{Listed, find_recipe, recipes};
 pub use context::{ClusterView, NodeValue};
 pub use desired::ids::{cluster_id, node_id};
 pub use desired::machine_hash::MachineParts;
@@ -53,6 +49,7 @@ pub use front_end::{ClusterBuilder, NodeRenderer, NodeRequest};
 pub use hosts::{ListedHost, NameConflict};
 pub use kept_defaults::FIXED_ADDRESS;
 pub use kept_defaults::{KeptDefaults, describe_kept, kept_in_document};
+pub use load::catalog::{Listed, find_recipe, recipes};
 pub use load::sources_hash;
 pub use merge::merge as merge_cloud_configs;
 pub use migrations::edition::FormerDefaults;

@@ -56,7 +56,7 @@ pub use planning::prepared::Prepared;
 pub use planning::rollout::WatchedService;
 pub use planning::rollout::planner::RolloutFiles;
 pub use planning::term::{WantedExpiry, has_unknown_length};
-pub use planning::upgrades::{AgentUpgrade, Restart};
+pub use planning::upgrade::{AgentUpgrade, Restart};
 pub use providers::volume_node::{VolumeError, VolumeNode, VolumeProgress};
 pub use providers::vpn;
 pub use providers::{Providers, SelectedProvider, WeakProviders};

@@ -15,7 +15,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::ClusterReconciler;
 use super::cluster_pass::ClusterPass;
-use crate::event_cursor::EventCursor;
+use crate::events::cursor::EventCursor;
 use crate::notify::notification::{Notification, condition};
 use crate::notify::target::Target;
 

@@ -6,6 +6,7 @@ use muster_types::shell::quote;
 
 use super::PROGRAM;
 use crate::payload::{ROOM, Transfer};
+use crate::session::ProgramCopy;
 use crate::{Payload, Problem, RemoteFile, Session, SshError};
 
 const HOLD: &str = include_str!("hold.sh");
@@ -20,14 +21,6 @@ const FIND: &str = r#"if [ -f "$f" ] && [ "$(stat -c %a "$f")" = "$mode" ] && [ 
 fi
 d=$(nearest_folder)
 "#;
-
-/// A copy whose hash has been checked.
-#[derive(Debug, Clone)]
-pub(crate) struct ProgramCopy {
-    path: String,
-    /// Owner, mode, inode, size and time. Another process may get the number of the one that has held the copy.
-    identity: String,
-}
 
 pub(super) enum Found<'a> {
     Installed(ProgramCopy),

@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::copy::{self, Found, ProgramCopy, installed_file};
+use super::copy::{self, Found, installed_file};
 use super::server::Server;
 use crate::payload::Transfer;
+use crate::session::ProgramCopy;
 use crate::{Payload, Session, SshError};
 
 /// The connections to so many idle sources are kept open.

@@ -2,7 +2,8 @@
 # that file open until the process `$connection` ends. Prints the path and the identity of the copy.
 umask 077
 new=$(nearest_folder)/.muster.$$
-set -C; exec 3>"$new" 4<"$new"; set +C
+# shellcheck disable=SC2094 # one descriptor writes the copy, and the other keeps it
+{ set -C; exec 3>"$new" 4<"$new"; set +C; }
 rm -f "$new"
 content >&3 || exit 1
 exec 3>&-

@@ -1,6 +1,6 @@
 //! Installs the agent on a host over `ssh`, with a service that starts it at boot, and removes both.
 
-pub(crate) mod copy;
+mod copy;
 mod distribution;
 pub(crate) mod first_contact;
 mod programs;

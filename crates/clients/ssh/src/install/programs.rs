@@ -9,9 +9,9 @@ use muster_provider::{ProviderError, program_for, require_static};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::copy::ProgramCopy;
 use super::distribution::Distribution;
 use super::{NOT_EXECUTABLE, PROGRAM, upgrade};
+use crate::session::ProgramCopy;
 use crate::{Payload, Problem, Session, SshError};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_mins(10);

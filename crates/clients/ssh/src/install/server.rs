@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::process::Child;
 
 use super::PROGRAM;
-use super::copy::ProgramCopy;
 use crate::Session;
 use crate::connection::{READY, first_answer};
+use crate::session::ProgramCopy;
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A client that is silent for so long is disconnected.

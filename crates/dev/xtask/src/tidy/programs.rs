@@ -42,7 +42,7 @@ const RULES: [Rule; 2] = [
         patterns: &["\"systemctl\"", "/systemctl\""],
         signs: &["systemctl"],
         advice: "use `muster_program::Systemctl`",
-        exceptions: &[],
+        exceptions: &[("trial/setters.rs", "it looks for the name in the commands of users")],
     },
 ];
 

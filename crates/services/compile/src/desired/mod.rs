@@ -18,7 +18,7 @@ use muster_types::{GroupName, NodeName};
 use super::{Compiled, DesiredNode};
 use crate::GROUP_TAG;
 use crate::desired::machine_hash::{MachineParts, part};
-use crate::placement::Placement;
+use crate::group::placement::Placement;
 use crate::sections::gossip::GossipSettings;
 
 /// The settings that define a machine.

@@ -1,5 +1,6 @@
 //! Prepares a group: its placement, and the parts of its cloud-config with parsed templates.
 
+pub(crate) mod placement;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,7 @@ use super::load::Loader;
 use super::load::neighbours::BesideFile;
 use super::load::{HostValues, InventoryHosts};
 use super::render::variables::{self, LateVariables};
-use crate::placement::Placement;
+use crate::group::placement::Placement;
 
 /// A prepared group.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use muster_provider::{Factory, ListedMachines};
 use muster_spec::{ClusterSpec, GroupSpec, Population};
 
 use crate::group::Group;
-use crate::layers::Folders;
-use crate::placement::Placement;
+use crate::group::placement::Placement;
+use crate::load::layers::Folders;
 
 /// Makes the hosts of such a group known by their MAC addresses, and the paths in its settings absolute.
 pub(crate) fn mark(group: &mut GroupSpec, factory: &dyn Factory, folders: &Folders, out: &mut Vec<Diagnostic>) {

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::tables::Tables;
 use crate::files::{Files, FilesOrigin, InventoryMachine, Unreadable};
-use crate::layers::Folders;
+use crate::load::layers::Folders;
 
 /// The pattern for all hosts of an inventory.
 pub(super) const ALL: &str = "all";

@@ -1,6 +1,8 @@
 //! Loads the recipes and files that a cluster file refers to.
 
+pub(crate) mod catalog;
 mod inventory;
+pub(crate) mod layers;
 pub(crate) mod neighbours;
 mod recipe_folder;
 mod tables;
@@ -20,8 +22,8 @@ use muster_spec::MountSpec;
 use muster_types::text;
 use sha2::{Digest as _, Sha256};
 
+use self::layers::Folders;
 use super::files::{FilesOrigin, Inline, READ_BYTES_MAX, ScanFault, Unreadable, Unscanned};
-use super::layers::Folders;
 pub(crate) use inventory::{HostValues, InventoryHosts, with_inventories};
 use recipe_folder::RECIPES;
 pub(crate) use recipe_folder::{RecipeFolder, recipe_folder, recipe_names};

@@ -7,7 +7,7 @@ use muster_doc::template::Templates;
 use muster_doc::{SourceMap, Tree};
 
 use crate::files::Files;
-use crate::layers::{self, Folders};
+use crate::load::layers::{self, Folders};
 use crate::render::early::EarlyRender;
 use crate::{Source, functions};
 

@@ -4,7 +4,7 @@
 use muster_doc::template::{Prepared, Templates, Value, holds_template, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
-use super::empty_variables::EmptyVariables;
+use super::variables::empty::EmptyVariables;
 use super::variables::{self, Early, LateVariables};
 use crate::functions::NAMES;
 

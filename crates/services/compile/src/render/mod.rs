@@ -8,7 +8,6 @@ mod data;
 pub(crate) mod derived;
 pub(crate) mod dry;
 pub(crate) mod early;
-mod empty_variables;
 pub(crate) mod hooks;
 pub(crate) mod objections;
 mod open_ports;

@@ -2,7 +2,6 @@
 
 mod access;
 pub(crate) mod adopt;
-mod agent_upgrade;
 mod cluster_health;
 mod down;
 pub(crate) mod expiry;
@@ -19,3 +18,4 @@ mod rollback;
 mod rollout;
 mod up;
 pub(crate) mod update;
+mod upgrade;

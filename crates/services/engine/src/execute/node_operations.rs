@@ -18,13 +18,13 @@ use tokio_util::sync::CancellationToken;
 use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
 use crate::execute::results::{Parts, emit_end};
-use crate::execute::{access, agent_upgrade, update};
+use crate::execute::{access, update};
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::{self, Reason};
 use crate::node::join::{self, upgrade};
 use crate::node::{checks, configure, machine};
 use crate::planning::prepared::Prepared;
-use crate::planning::upgrades;
+
 use crate::rollout::{Driver, ServiceUpdates};
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
@@ -235,7 +235,7 @@ async fn operate_all(
     }
     if operation == NodeOperation::Upgrade {
         let size = run.config.policy.batch.map(|batch| batch.of(desired.len()));
-        stages = upgrades::rounds(stages.concat(), size, observation, &run.config.providers);
+        stages = crate::planning::upgrade::rounds(stages.concat(), size, observation, &run.config.providers);
     }
     for stage in stages {
         let mut refused = None;
@@ -361,7 +361,7 @@ async fn operate(
             NodeOperation::Resume => undrain(node).await,
             NodeOperation::Stop => power_off(node, state, stop).await,
             NodeOperation::Reboot => reboot(node).await,
-            NodeOperation::Upgrade => Box::pin(agent_upgrade::upgrade(node)).await,
+            NodeOperation::Upgrade => Box::pin(super::upgrade::upgrade(node)).await,
             NodeOperation::Update => Box::pin(update(node)).await,
             NodeOperation::RebootWhenIdle => Box::pin(update::defer(node, Reason::Reboot)).await,
             NodeOperation::UpdateWhenIdle => Box::pin(update::defer(node, Reason::Update)).await,

@@ -17,7 +17,7 @@ pub(crate) mod rolled_back;
 pub(crate) mod rollout;
 pub(crate) mod systems;
 pub(crate) mod term;
-pub(crate) mod upgrades;
+pub(crate) mod upgrade;
 pub(crate) mod vpn;
 pub(crate) mod wording;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use muster_api::{Kept, Origins};
+use muster_api::{Kept, Origins, Removal};
 use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
@@ -403,5 +403,15 @@ impl Entry {
             _ => reason.to_owned(),
         };
         Kept { item: self.effect.item.to_string(), recipe: self.recipe.clone(), reason, shared_file: None }
+    }
+}
+
+pub(in crate::apply) fn removal(item: &Item, effect: &str) -> Removal {
+    Removal {
+        item: item.to_string(),
+        path: item.path().map(str::to_owned),
+        effect: effect.to_owned(),
+        interrupts_work: item.removal_interrupts_work(),
+        opens_access: item.removal_opens_access(),
     }
 }

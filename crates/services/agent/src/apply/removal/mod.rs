@@ -20,13 +20,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use muster_api::{Kept, KeptAction, KeptRequest, Removal, StepOutcome};
+use muster_api::{Kept, KeptAction, KeptRequest, StepOutcome};
 use muster_cloudinit::{AccountField, Effect, Item, Step};
 
 pub(crate) use generated::Generated;
 pub(super) use handover::{Handover, take_over};
 use list::Entry;
-pub(super) use list::{List, Transition};
+pub(super) use list::{List, Transition, removal};
 pub(super) use reloads::Attempt;
 
 use super::progress::{Failure, milliseconds};
@@ -299,16 +299,6 @@ fn is_repeatable(entry: &Entry) -> bool {
 
 fn is_read_only(error: &StepError) -> bool {
     matches!(error, StepError::Write { source, .. } if source.kind() == std::io::ErrorKind::ReadOnlyFilesystem)
-}
-
-pub(super) fn removal(item: &Item, effect: &str) -> Removal {
-    Removal {
-        item: item.to_string(),
-        path: item.path().map(str::to_owned),
-        effect: effect.to_owned(),
-        interrupts_work: item.removal_interrupts_work(),
-        opens_access: item.removal_opens_access(),
-    }
 }
 
 impl Shared {

@@ -19,7 +19,6 @@ pub(super) mod needrestart;
 mod refusals;
 mod safe_path;
 pub(super) mod services;
-mod sudo;
 pub(super) mod systemd;
 pub(crate) mod undo;
 
@@ -36,13 +35,13 @@ pub(super) use directory::look_up_accounts;
 pub(crate) use error::StepError;
 pub(super) use files::digest_of;
 pub(super) use grants::expire;
+pub(super) use grants::sudo::SudoRight;
 pub(crate) use grants::{Grants, StoredDocument, given_by, possibly_given};
 pub(super) use kinds::file::append::earlier as earlier_addition;
 pub(super) use kinds::system::power_state::PowerDue;
 pub(super) use kinds::users::{ensure_authorized_keys, has_shared_keys};
 pub(super) use refusals::refusal;
 pub(crate) use safe_path::{is_guarded_folder, make_folder};
-pub(super) use sudo::SudoRight;
 
 use super::journal::StepDetails;
 

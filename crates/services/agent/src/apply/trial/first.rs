@@ -6,6 +6,7 @@ use std::path::Path;
 use muster_api::{ApplyRequest, Origins, OwnerLogin, TrialTerms};
 use muster_cloudinit::{Purpose, Step, document_hash};
 
+use super::blank::{BLANK, is_blank};
 use super::iptables::Iptables;
 use super::stored::{Configuration, Trial};
 use super::tables::Tables;
@@ -13,13 +14,6 @@ use crate::apply::Shared;
 use crate::apply::steps::kinds::users::edit_keys;
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{StepError, files};
-
-/// It has no steps, so each item of the first document counts as removed. No owner sends this text.
-const BLANK: &str = "# The first configuration of this host was reverted.\n";
-
-pub(in crate::apply) fn is_blank(hash: &str) -> bool {
-    hash == document_hash(BLANK)
-}
 
 impl Shared {
     /// Whether somebody may rely on the failed or unfinished document of this host, which a blank one would take away.

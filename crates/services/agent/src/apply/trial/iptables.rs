@@ -6,7 +6,7 @@ use std::path::Path;
 use muster_cloudinit::{Step, StepKind};
 use serde::{Deserialize, Serialize};
 
-use super::commands::only_sets_state;
+use super::setters::only_sets_state;
 use crate::apply::steps::{Machine, StepError};
 use crate::apply::subprocess;
 

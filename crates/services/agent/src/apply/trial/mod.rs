@@ -2,10 +2,12 @@
 //!
 //! The stage changes only under the lock for orders, so a confirmation and the end of the time cannot both take effect.
 
+mod blank;
 pub(super) mod commands;
 mod first;
 mod iptables;
 mod revert;
+mod setters;
 pub(super) mod stored;
 mod sudo;
 mod tables;
@@ -23,7 +25,7 @@ use super::removal::List;
 use super::request::blocking;
 use super::{Applier, ApplyRefusal, Shared};
 use crate::node::records::{self, DamagedRecords, Loss};
-pub(super) use first::is_blank;
+pub(super) use blank::is_blank;
 use stored::{Configuration, Trial};
 
 /// How long an answer waits for the end of a revert.

@@ -41,7 +41,7 @@ pub(super) struct Configuration {
 
 impl Configuration {
     pub(super) fn is_blank(&self) -> bool {
-        super::first::is_blank(&self.request.hash)
+        super::blank::is_blank(&self.request.hash)
     }
 }
 

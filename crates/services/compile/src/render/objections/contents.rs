@@ -13,7 +13,7 @@ use muster_recipe::CopySource;
 use super::{list, text, value};
 use crate::files::{Files, Oddity};
 use crate::from_recipe::pieces::VERBATIM;
-use crate::layers::Folders;
+use crate::load::layers::Folders;
 use crate::render::copies::Placed;
 use crate::render::private_files::is_set;
 

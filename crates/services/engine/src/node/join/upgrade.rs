@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::EngineError;
 use crate::agents::script::NodeScript;
 use crate::node::context::NodeRun;
-use crate::planning::upgrades::may_have_older_agent;
+use crate::planning::upgrade::may_have_older_agent;
 use crate::run::fault::{Fault, Stop};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);

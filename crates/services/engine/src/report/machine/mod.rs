@@ -27,7 +27,7 @@ pub(super) fn conditions(
 ) -> Vec<Condition> {
     let cluster = &inputs.observation.name;
     let mut conditions: Vec<Condition> = super::conditions::of_reboots(inputs.replies).collect();
-    conditions.extend(crate::planning::upgrades::conditions(inputs.replies, &inputs.observation.records));
+    conditions.extend(crate::planning::upgrade::conditions(inputs.replies, &inputs.observation.records));
     for (node, reply) in inputs.replies {
         let part = reply.as_ref().ok().and_then(|reply| reply.parts.get(MACHINE_PART));
         let Some(MachineHealth { now, mut faults }) = part.and_then(|part| MachineHealth::deserialize(part).ok())

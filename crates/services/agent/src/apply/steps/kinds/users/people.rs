@@ -9,8 +9,8 @@ use muster_sys::accounts::User;
 
 use super::key_files::{self, KeyRemoval};
 use crate::apply::steps::accounts::{Accounts, NUMBERS, SHADOW_EXPIRES, lock, today};
+use crate::apply::steps::grants::sudo::may_use_sudo;
 use crate::apply::steps::kinds::users;
-use crate::apply::steps::sudo::may_use_sudo;
 use crate::apply::steps::{Machine, StepError, files};
 
 /// The day of expiry of such an account. Other days mean other things; see `REMOVED_DAY`.

@@ -1,5 +1,7 @@
 //! Finds out whether a new log-in works, with one process of `ssh` that uses no open connection and no password.
 
+mod latency;
+
 use std::io::{self, Read as _, Seek as _};
 use std::process::Stdio;
 
@@ -9,7 +11,7 @@ use tokio::time::timeout;
 use crate::connection::{first_answer, login_error};
 use crate::root::problem_of_sudo;
 use crate::script::as_argument;
-use crate::{Client, Problem, Resolved, Session, SshError, Target, latency};
+use crate::{Client, Problem, Resolved, Session, SshError, Target};
 
 /// Both scripts answer with an exit code, and the messages of `sudo`.
 const AS_ACCOUNT: &str = "echo muster:ready 0";

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Node, SourceId, SourceMap, Span, Tree, codes, suggest};
 
-use super::Source;
-use super::files::Files;
+use crate::Source;
+use crate::files::Files;
 
 /// Maximum depth of nested includes, and maximum number of included files.
 const DEPTH_MAX: usize = 8;

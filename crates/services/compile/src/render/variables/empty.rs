@@ -10,10 +10,10 @@ use muster_doc::template::{Object, ObjectRepr};
 use muster_doc::template::{Value, ValueKind};
 use muster_doc::{Diagnostic, Node, Span, Tree, codes};
 
-use super::variables::{WithName, is_negative_word, true_text_warning};
 use crate::Compiled;
 use crate::context::{ClusterView, Scope, noting};
 use crate::group::Part;
+use crate::render::variables::{WithName, is_negative_word, true_text_warning};
 
 const HINT: &str = "give it a value, write `\"\"` for empty text, or append `| default(\"…\", true)` in the template";
 
@@ -24,12 +24,12 @@ impl Compiled {
             let scope = Value::from_object(WithName { scope: scope.clone(), name: "item", value });
             self.templates.render(&part.tree, &scope, &self.sources).ok()
         };
-        let items = list.as_ref().and_then(super::parts::items_of).unwrap_or_default();
+        let items = list.as_ref().and_then(crate::render::parts::items_of).unwrap_or_default();
         items.iter().flat_map(|item| EmptyVariables::named("item", item).true_words(render)).take(1).collect()
     }
 
     /// Checks the templates that are rendered for each node.
-    pub(super) fn empty_variables(&self, view: &Arc<ClusterView>) -> Vec<Diagnostic> {
+    pub(in crate::render) fn empty_variables(&self, view: &Arc<ClusterView>) -> Vec<Diagnostic> {
         let mut found = Vec::new();
         for (name, group) in &self.groups {
             for (position, recipe) in group.recipes.iter().enumerate() {
@@ -73,7 +73,7 @@ impl Compiled {
     }
 }
 
-pub(super) struct EmptyVariables<'a> {
+pub(in crate::render) struct EmptyVariables<'a> {
     name: &'static str,
     vars: &'a Value,
     /// The paths of those without a value, such as `vars.users[0].shell`.
@@ -104,7 +104,7 @@ impl Object for Word {
 }
 
 impl<'a> EmptyVariables<'a> {
-    pub(super) fn of(vars: &'a Value) -> Self {
+    pub(in crate::render) fn of(vars: &'a Value) -> Self {
         Self::named("vars", vars)
     }
 
@@ -122,7 +122,7 @@ impl<'a> EmptyVariables<'a> {
     }
 
     /// `render` renders a template with the given variables, and returns `None` if that fails.
-    pub(super) fn written_by(&self, render: impl Fn(Value) -> Option<Tree>) -> Vec<Diagnostic> {
+    pub(in crate::render) fn written_by(&self, render: impl Fn(Value) -> Option<Tree>) -> Vec<Diagnostic> {
         [self.written_nulls(&render), self.true_words(&render)].concat()
     }
 

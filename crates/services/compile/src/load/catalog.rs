@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use muster_doc::{Diagnostic, SourceMap, suggest};
 use muster_recipe::Recipe;
 
-use super::Rejected;
-use super::files::Files;
-use super::load::{RecipeFolder, recipe_folder, recipe_names};
+use crate::Rejected;
+use crate::files::Files;
+use crate::load::{RecipeFolder, recipe_folder, recipe_names};
 
 /// A recipe that a cluster file can use.
 #[derive(Debug)]

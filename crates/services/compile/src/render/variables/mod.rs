@@ -1,6 +1,8 @@
 //! Renders the templates in the values of variables. Each is rendered once, from the text of the file, so no text from a node
 //! or a secret is ever evaluated.
 
+pub(super) mod empty;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::account_files::is_usable;
-use super::accounts::{Accounts, SHADOW_HASH};
-use super::{Machine, StepError};
+use crate::apply::steps::account_files::is_usable;
+use crate::apply::steps::accounts::{Accounts, SHADOW_HASH};
+use crate::apply::steps::{Machine, StepError};
 use crate::apply::subprocess;
 
 /// Hosts run each order with it.
@@ -56,6 +56,6 @@ fn runs_shell_without_password(rules: &str) -> bool {
 }
 
 /// Also true if that is unknown.
-pub(super) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
+pub(in crate::apply::steps) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
     machine.is_live() && !matches!(SudoRight::of(machine, user), Ok(SudoRight::Denied))
 }

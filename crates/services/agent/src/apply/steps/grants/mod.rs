@@ -3,6 +3,8 @@
 //! The list has a line for each grant, which is written before the access is given and removed after it has ended. Plans read it.
 //! A damaged list is rebuilt from the node's document.
 
+pub(super) mod sudo;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -10,6 +12,7 @@ use std::path::Path;
 use muster_api::OwnerLogin;
 use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of, managed_grants};
 
+use self::sudo::may_use_sudo;
 use super::account_files::is_usable;
 use super::accounts::{
     Accounts, NO_PASSWORD, NUMBERS, PASSWD_UID, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today,
@@ -17,7 +20,6 @@ use super::accounts::{
 use super::context::Machine;
 use super::directory::{look_up, unavailable_directory};
 use super::kinds::users;
-use super::sudo::may_use_sudo;
 use super::undo::Ledger;
 use super::{StepError, files, grant_list};
 use crate::node::records::{self, DamagedRecords, Loss};

@@ -1,5 +1,7 @@
 //! Serves `/api/v1/clusters/NAME/events`: the events of a cluster as JSON lines, optionally with new ones as they occur.
 
+pub(crate) mod cursor;
+
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::clusters::{known, problem};
-use crate::event_cursor::EventCursor;
+use crate::events::cursor::EventCursor;
 use crate::state_watch::Watched;
 
 const LINES_DEFAULT: usize = 1000;
