@@ -1,9 +1,9 @@
 # Stores the output of `content` in a file without a name, beside the place `$f` of the installed program. A process keeps
 # that file open until the process `$connection` ends. Prints the path and the identity of the copy.
+# shellcheck disable=SC2154,SC2094 # the caller sets the variables; one descriptor writes the copy, and the other keeps it
 umask 077
 new=$(nearest_folder)/.muster.$$
-# shellcheck disable=SC2094 # one descriptor writes the copy, and the other keeps it
-{ set -C; exec 3>"$new" 4<"$new"; set +C; }
+set -C; exec 3>"$new" 4<"$new"; set +C
 rm -f "$new"
 content >&3 || exit 1
 exec 3>&-
