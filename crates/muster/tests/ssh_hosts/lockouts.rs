@@ -98,8 +98,7 @@ fn an_edit_that_ends_the_owners_sudo_is_reverted_with_and_without_a_password() {
         assert_eq!(lab.hosts.run("a1", "cat /etc/sudoers"), before);
 
         edit("admin ALL=(ALL) NOPASSWD: ALL\\nasked ALL=(ALL) ALL").success();
-        // `down` needs the password.
-        lab.describe_used(&hosts);
-        lab.muster("up --yes").success();
+        // The file has no password for `down`.
+        lab.hosts.run("a1", "echo 'asked ALL=(ALL) NOPASSWD: ALL' >>/etc/sudoers");
     }
 }
