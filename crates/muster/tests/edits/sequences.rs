@@ -26,6 +26,8 @@ const REPAIRED: &[&str] = &[
     "systemd: up daemon=1; hand:daemon.disable; up; up daemon=0",
     "used: up wiki=1 trust=1 tool=1; fail:tool; up wiki=0 trust=0 tool=0",
     "sandbox: up folder.owner=1; up folder=0; up folder=1",
+    "sandbox: up folder=1; hand:folder.delete; up folder=0",
+    "sandbox: up tree=2; up tree=1; up tree=0",
 ];
 
 #[test]
