@@ -256,11 +256,11 @@ impl Trial<'_> {
 
     fn check_bad_edit(&mut self, output: &Output) {
         if output.code == 0 {
-            let is_tolerated = self.settings.value("keep-going") == 1;
-            if !is_tolerated {
-                self.report(Law::Effect, "a bad edit succeeds", last_lines(output));
-            }
-        } else if failed_nodes(output).is_empty() || ![1, 3, 4].contains(&output.code) {
+            return self.report(Law::Effect, "a bad edit succeeds", last_lines(output));
+        }
+        // With `keep_going`, the nodes become ready, and only the exit code shows a failed command.
+        let is_tolerated = self.settings.value("keep-going") == 1 && output.code == 3;
+        if !is_tolerated && (failed_nodes(output).is_empty() || ![1, 3, 4].contains(&output.code)) {
             self.report(Law::Effect, "a bad edit is not reported as the failure of a node", last_lines(output));
         }
     }
