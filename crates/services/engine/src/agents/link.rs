@@ -153,7 +153,12 @@ impl dyn AgentLink {
 
 /// Creates links to the agents of a cluster.
 pub trait AgentLinks: Send + Sync {
+    /// The link may use a connection that another link has opened a moment ago.
     fn node(&self, name: &NodeName, address: IpAddr) -> Arc<dyn AgentLink>;
+
+    /// Makes later links to this node open a new connection. A firewall lets an open one pass, so only a new one proves
+    /// that the node can be reached.
+    fn disconnect(&self, _name: &NodeName) {}
 
     /// Sets the generation under which requests are sent from now on.
     fn under(&self, _generation: Generation) {}

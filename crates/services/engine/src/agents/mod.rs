@@ -3,5 +3,6 @@
 pub mod endings;
 pub(crate) mod link;
 pub(crate) mod ping;
+mod recent;
 pub(crate) mod script;
 pub(crate) mod transport;

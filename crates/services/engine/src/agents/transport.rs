@@ -25,6 +25,7 @@ use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent, RunInput};
+use crate::agents::recent::RecentClients;
 use crate::records::certificates::NodeCertificates;
 use crate::{EngineError, Limits, Redactor};
 
@@ -34,6 +35,7 @@ const LINE_BYTES_MAX: usize = 8 << 10;
 /// Connects to agents with the operator's certificate, and signs their certificates with the cluster's CA.
 pub struct TransportLinks {
     clients: AgentClients,
+    recent: Arc<RecentClients<AgentClient>>,
     redactor: Redactor,
     authority: Arc<Authority>,
     dialer: Arc<dyn Dialer>,
@@ -57,7 +59,8 @@ impl TransportLinks {
         let clients = AgentClients::new(&credentials, Arc::clone(&dialer));
         let clients = clients.map_err(|source| EngineError::Credentials { source: Box::new(source) })?;
         clients.renew_with(Arc::new(NodeIssuer(Arc::clone(&authority))));
-        Ok(Self { clients, redactor: Redactor::default(), authority, dialer, certificates: None })
+        let recent = Arc::new(RecentClients::new());
+        Ok(Self { clients, recent, redactor: Redactor::default(), authority, dialer, certificates: None })
     }
 
     /// Removes these secrets from the states and the results of checks that nodes report.
@@ -82,11 +85,16 @@ impl AgentLinks for TransportLinks {
     fn node(&self, name: &NodeName, address: IpAddr) -> Arc<dyn AgentLink> {
         let endpoint = AgentEndpoint { node: name.clone(), address: SocketAddr::new(address, AGENT_PORT) };
         Arc::new(TransportLink {
-            client: self.clients.node(endpoint),
+            client: self.recent.get(name, address, || self.clients.node(endpoint)),
+            recent: Arc::clone(&self.recent),
             redactor: self.redactor.clone(),
             authority: Arc::clone(&self.authority),
             dialer: Arc::clone(&self.dialer),
         })
+    }
+
+    fn disconnect(&self, name: &NodeName) {
+        self.recent.forget(name);
     }
 
     fn under(&self, generation: Generation) {
@@ -128,6 +136,7 @@ impl Issuer for NodeIssuer {
 
 struct TransportLink {
     client: AgentClient,
+    recent: Arc<RecentClients<AgentClient>>,
     redactor: Redactor,
     authority: Arc<Authority>,
     dialer: Arc<dyn Dialer>,
@@ -168,6 +177,8 @@ impl AgentLink for TransportLink {
     }
 
     async fn apply(&self, request: &ApplyRequest) -> Result<LinkStream<ApplyEvent>, LinkError> {
+        // The configuration may close the way that this connection has taken.
+        self.recent.forget(&self.client.endpoint().node);
         Ok(items(self.client.apply(request).await?))
     }
 

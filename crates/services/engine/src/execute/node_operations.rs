@@ -492,6 +492,7 @@ pub(crate) async fn reboot_and_check_if(node: &mut NodeRun<'_>, must_be_healthy:
         let _slot = node.run.machine_slots.take(&provider).await;
         is_diskless = machine::prepare_diskless_boot(node, &id).await?;
         node.run.ask("reboot the machine", || provider.reboot(&id)).await?;
+        node.run.config.links.disconnect(node.name());
         machine::wait_running(node, &id).await?;
     }
     if is_diskless {

@@ -24,8 +24,11 @@ pub(crate) struct TrialAgent<'a> {
 }
 
 impl TrialAgent<'_> {
-    /// Opens a new connection.
+    /// Opens a new connection, unless the trial has ended.
     pub(crate) async fn order(self, order: TrialOrder) -> Result<TrialStage, LinkError> {
+        if !matches!(order, TrialOrder::Close) {
+            self.config.links.disconnect(self.node);
+        }
         self.order_over(&*self.config.links.node(self.node, self.address), order).await
     }
 

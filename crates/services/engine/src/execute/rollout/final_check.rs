@@ -52,6 +52,7 @@ async fn check_again(run: &Run<'_>, records: &BTreeMap<NodeName, NodeRecord>) {
         let units = changed.get(node);
         work.push(async move {
             let rendered = run.state.with_members(|members| run.desired_state.render(node, members)).ok()?;
+            run.config.links.disconnect(node);
             let checks = wait_for_checks(run.config, records.get(node)?, &rendered.checks, rendered.outside.as_ref());
             let mut failing = Box::pin(checks).await;
             if let Some(units) = units {
