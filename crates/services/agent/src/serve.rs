@@ -129,8 +129,6 @@ async fn connection(
     let limits = &service.node.limits;
     watch_connection(&tcp).map_err(ConnectionError::Socket)?;
     let local = tcp.local_addr().map_err(ConnectionError::Socket)?;
-    let assigned = service.node.tunnel_address.lock().or(service.node.address);
-    let local = SocketAddr::new(assigned.unwrap_or(local.ip()), local.port());
     let trust = service.node.identity.watch_trust();
     // Frees the place however the handshake ends.
     let place = handshake.clone().drop_guard();
@@ -150,7 +148,10 @@ async fn connection(
     let _place = Arc::clone(places).try_acquire_owned().map_err(|_| ConnectionError::Full)?;
     let router = TowerToHyperService::new(service.router.clone());
     let answer = service_fn(move |mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(caller.clone());
+        // An earlier request on this connection may have moved the node into a VPN, or out of it.
+        let assigned = service.node.tunnel_address.lock().or(service.node.address);
+        let local = SocketAddr::new(assigned.unwrap_or(local.ip()), local.port());
+        request.extensions_mut().insert(Caller { local, ..caller.clone() });
         router.call(request)
     });
     http1::Builder::new()
