@@ -66,7 +66,8 @@ pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
     interpreter("configure-1", &LIBRARIES)?;
     setup::cfengine()?;
     let site = site(args, program)?;
-    let [own, pyinfra, mitogen, agents] = medians(args, program, [UP, PYINFRA, MITOGEN, RUN_AGENTS], STEPS.len())?;
+    // The speed of a shared machine drifts within minutes, so the closest peer runs directly after Muster.
+    let [own, agents, pyinfra, mitogen] = medians(args, program, [UP, RUN_AGENTS, PYINFRA, MITOGEN], STEPS.len())?;
     let mut text = args.title()
         + "| | `muster up` | pyinfra | Ansible with Mitogen | faster of these / muster | CFEngine | CFEngine / muster |\n\
            |---|--:|--:|--:|--:|--:|--:|\n";
