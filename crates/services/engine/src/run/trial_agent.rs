@@ -29,7 +29,13 @@ impl TrialAgent<'_> {
         if !matches!(order, TrialOrder::Close) {
             self.config.links.disconnect(self.node);
         }
-        self.order_over(&*self.config.links.node(self.node, self.address), order).await
+        let changes_node = matches!(order, TrialOrder::Revert | TrialOrder::Restrict);
+        let answer = self.order_over(&*self.config.links.node(self.node, self.address), order).await;
+        if changes_node {
+            // The checks that follow must not use a connection from before that change.
+            self.config.links.disconnect(self.node);
+        }
+        answer
     }
 
     pub(crate) async fn order_over(
