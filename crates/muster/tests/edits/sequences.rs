@@ -28,6 +28,7 @@ const REPAIRED: &[&str] = &[
     "sandbox: up folder.owner=1; up folder=0; up folder=1",
     "sandbox: up folder=1; hand:folder.delete; up folder=0",
     "sandbox: up tree=2; up tree=1; up tree=0",
+    "sandbox: up; fail:command keep-going=1; up",
 ];
 
 #[test]

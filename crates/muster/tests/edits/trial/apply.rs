@@ -30,7 +30,8 @@ impl Trial<'_> {
         let is_host_off = fault == Some(Fault::Off) && self.switch_off();
         let (plan, output) = self.plan_and_run(version, fault);
         self.note_given_up_files(&output);
-        let has_effects = output.code == 0 && !matches!(mistake, Some(Mistake::Broken(_)));
+        let has_failed = output.code != 0 && !self.has_kept_going(&output);
+        let has_effects = !has_failed && !matches!(mistake, Some(Mistake::Broken(_)));
         let after = if has_effects { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
         if is_host_off {
             self.switch_on();
@@ -47,7 +48,7 @@ impl Trial<'_> {
         }
         self.planned.extend(items(&plan["actions"]).filter_map(|action| action["verb"].as_str()).map(str::to_owned));
         self.check_plan(&plan, changes);
-        self.has_failed_run = output.code != 0;
+        self.has_failed_run = has_failed;
 
         // A protected node keeps its machine, even if only a new one would match the file.
         let is_spared = items(&plan["actions"]).any(|action| action["spared"].is_string());
@@ -77,7 +78,7 @@ impl Trial<'_> {
             self.check_result();
         } else if mistake.is_some() && !(is_spared && output.code == 0) {
             self.check_bad_edit(&output);
-            let must_be_reverted = output.code != 0 || matches!(mistake, Some(Mistake::Broken(_)));
+            let must_be_reverted = has_failed || matches!(mistake, Some(Mistake::Broken(_)));
             if has_worked && must_be_reverted && self.settings.rolls_out() {
                 self.check_rollout(&plan, &output, &before);
             }
@@ -254,13 +255,16 @@ impl Trial<'_> {
         }
     }
 
+    /// With `keep_going`, the nodes become ready and keep the edit. Only the exit code shows a failed command.
+    fn has_kept_going(&self, output: &Output) -> bool {
+        self.settings.value("keep-going") == 1 && output.code == 3 && failed_nodes(output).is_empty()
+    }
+
     fn check_bad_edit(&mut self, output: &Output) {
         if output.code == 0 {
             return self.report(Law::Effect, "a bad edit succeeds", last_lines(output));
         }
-        // With `keep_going`, the nodes become ready, and only the exit code shows a failed command.
-        let is_tolerated = self.settings.value("keep-going") == 1 && output.code == 3;
-        if !is_tolerated && (failed_nodes(output).is_empty() || ![1, 3, 4].contains(&output.code)) {
+        if !self.has_kept_going(output) && (failed_nodes(output).is_empty() || ![1, 3, 4].contains(&output.code)) {
             self.report(Law::Effect, "a bad edit is not reported as the failure of a node", last_lines(output));
         }
     }
