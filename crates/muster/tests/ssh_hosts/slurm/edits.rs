@@ -36,7 +36,7 @@ fn research_users_have_the_same_ids_and_nodes_keep_their_names() {
     site.hosts.run("n-2", "! su cleo -c true && ! su ada -c true && mountpoint /home/student && ! test -e /home/alice");
 
     let moved = "  big: { recipe: slurm/compute, hosts: [{ address: n-2, node: compute-1 }] }";
-    site.up(&format!("{}\n{moved}", Site::file().replace("[n-2]", "[n-3]"))).success();
+    site.up_unasked(&format!("{}\n{moved}", Site::file().replace("[n-2]", "[n-3]"))).success();
     site.until("sinfo -hN -o '%N %f'", "compute-1 big n-3 compute");
     site.until("squeue -h -o '%N %T'", "compute-1 RUNNING");
     site.write(&Site::file().replace("[n-2]", "[n-3]"));
@@ -64,7 +64,10 @@ fn research_jobs_use_types_and_shards_of_gpus_whose_driver_works() {
         "gpus: [{ group: compute, type: t4, shards: 2, devices: [/dev/nvidia1] }, { group: compute, type: a100 }]";
     site.student("sbatch --gres=gpu:1 --wrap 'sleep 1000'");
     site.until("squeue -h -o %T", "RUNNING");
-    assert_says(&site.up(&with_vars(&file, kinds)).exits(64), &["the GPUs of n-2 change, which may end the jobs 1"]);
+    assert_says(
+        &site.up_unasked(&with_vars(&file, kinds)).exits(64),
+        &["the GPUs of n-2 change, which may end the jobs 1"],
+    );
     site.student("scancel 1");
     site.muster("up").success();
     for (gres, device) in [("gpu:a100:1", "0\n"), ("gpu:t4:1", "1\n"), ("shard:1", "1\n")] {
@@ -77,7 +80,7 @@ fn research_jobs_use_types_and_shards_of_gpus_whose_driver_works() {
     site.until("sinfo -hR -o %E", "health check: the driver of the GPUs fails: version mismatch");
     site.hosts.run("n-2", "rm /usr/bin/nvidia-smi /dev/nvidia1");
     site.until("sinfo -hR -o %E", "health check: the GPU /dev/nvidia1 is missing");
-    assert_says(&site.up(&file).exits(64), &["has lost the GPU /dev/nvidia1"]);
+    assert_says(&site.up_unasked(&file).exits(64), &["has lost the GPU /dev/nvidia1"]);
     site.muster("up --yes").success();
     site.until("sinfo -h -o '%T %G'", "idle gpu:1");
 }

@@ -51,7 +51,14 @@ impl Site {
         self.sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(RUN_TIMEOUT)
     }
 
+    /// A first run asks, since it closes ports of the hosts.
     pub(super) fn up(&self, file: &str) -> Output {
+        self.write(file);
+        self.muster("up --yes")
+    }
+
+    /// Ends with 64 if the plan has a question.
+    pub(super) fn up_unasked(&self, file: &str) -> Output {
         self.write(file);
         self.muster("up")
     }
