@@ -29,6 +29,12 @@ await test(async (browser) => {
   await visit(page, "Plan and drift");
   await see(card("Drift").getByRole("row", { name: "chat" }), "in the file");
   write("cluster.yaml", FILE);
+  await muster("exec", "app-2", "--", "sh", "-c", "umask 022; echo by hand >/etc/extra");
+  await visit(page, "Unmanaged");
+  await see(page.getByRole("row", { name: "/etc/extra" }), "app-2: present");
+  await press(page, "Show entry for /etc/extra");
+  await see(card("Entry for /etc/extra"), "by hand");
+  await inspect(page);
   await go(page, "");
 
   await muster("exec", "*", "--", "sh", "-c", "touch /tmp/broken; kill $(cat /tmp/wiki.pid) || true");

@@ -13,6 +13,7 @@ import { ChangeNodes, Extend, RunCommand, Scale } from "./node-actions";
 import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
 import { PlanAndDrift } from "./plan";
 import { Services } from "./services";
+import { Unmanaged } from "./unmanaged";
 import { Volumes } from "./volumes";
 import { Vpn } from "./vpn";
 
@@ -30,6 +31,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
     vpn: live.data?.status.conditions.some(({ kind, name }) => kind === "network" && name === "vpn") === true && "VPN",
     health: "Health",
     plan: mayOperate && "Plan and drift",
+    unmanaged: mayOperate && "Unmanaged",
     history: "History",
     charts: "Charts",
     events: "Events",
@@ -117,6 +119,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
       )}
       {tab === "vpn" && <Vpn cluster={name} />}
       {tab === "plan" && <PlanAndDrift cluster={name} />}
+      {tab === "unmanaged" && <Unmanaged cluster={name} />}
       {tab === "history" && <History cluster={name} />}
       {tab === "charts" && <Charts path={`clusters/${name}/history`} charts={loadCharts("Fullest node")} />}
       {tab === "journal" && <Journal cluster={name} nodes="*" />}

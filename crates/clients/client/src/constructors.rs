@@ -6,8 +6,8 @@ use muster_types::{ClusterName, GroupName};
 
 use crate::request::{
     AddService, Apply, CancelTransfers, ChangeNodes, ChangeService, ChangeVolume, CopyFiles, Down, Exec, Extend,
-    History, NodeAction, Plan, PlanDown, PlanRollback, RemoveVpnPeer, RevokeCertificates, Rollback, Scale,
-    ServiceAction, Source, Start, Stop, Up, VolumeAction,
+    FindUnmanaged, History, NodeAction, Plan, PlanDown, PlanRollback, RemoveVpnPeer, RevokeCertificates, Rollback,
+    Scale, ServiceAction, Source, Start, Stop, Up, VolumeAction,
 };
 
 impl Plan {
@@ -25,6 +25,12 @@ impl Up {
 impl History {
     pub fn new(cluster: ClusterName) -> Self {
         Self { cluster, version: None, diff: false, from: None }
+    }
+}
+
+impl FindUnmanaged {
+    pub fn new(cluster: ClusterName) -> Self {
+        Self { cluster, entry: None }
     }
 }
 

@@ -51,6 +51,7 @@ requests! {
     "plan": Plan => PlanResult,
     "up": Up => RunResult,
     "history": History => Value,
+    "drift-unmanaged": FindUnmanaged => Value,
     "rollback": Rollback => RunResult,
     "rollback-plan": PlanRollback => PlanResult,
     "scale": Scale => RunResult,
@@ -248,6 +249,17 @@ pub struct History {
     /// Compare with this version instead of the one before.
     #[serde(default)]
     pub from: Option<u32>,
+}
+
+/// Finds what the cluster file does not explain: how nodes differ from their groups, and from their state at the last `up`.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FindUnmanaged {
+    pub cluster: ClusterName,
+    /// Instead, return the entry of `files` that would manage this path.
+    #[serde(default)]
+    pub entry: Option<String>,
 }
 
 /// Applies an earlier version, with the current secrets and sizes of groups.

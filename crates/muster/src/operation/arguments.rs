@@ -40,6 +40,9 @@ impl Arguments {
                 .targets(history.version)
                 .flag("diff", history.diff)
                 .option("from", history.from),
+            AnyRequest::FindUnmanaged(find) => {
+                Self::new("drift", &find.cluster).flag("unmanaged", true).option("entry", &find.entry)
+            }
             AnyRequest::Rollback(rollback) => Self::new("rollback", &rollback.cluster)
                 .targets(rollback.version)
                 .option("limit", &rollback.limit)

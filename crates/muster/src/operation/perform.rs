@@ -24,6 +24,9 @@ pub(crate) async fn perform(command: Command, runner: &Runner, context: &Context
         Command::Rollback(args) if args.dry_run => Ended::done(&commands::rollback::preview(*args, context).await?),
         Command::Rollback(args) => of_run(commands::rollback::perform(*args, context).await?),
         Command::History(args) => Ended::done(&Box::pin(commands::history::perform(*args, context)).await?),
+        Command::Drift(args) if args.unmanaged => {
+            Ended::done(&Box::pin(commands::drift::perform(&args, context)).await?)
+        }
         Command::Scale(args) => of_run(Box::pin(commands::scale::perform(*args, context)).await?),
         Command::Start(args) => of_run(Box::pin(commands::start::perform(*args, context)).await?),
         Command::Stop(args) => of_run(Box::pin(commands::stop::perform(*args, context)).await?),

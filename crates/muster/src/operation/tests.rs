@@ -48,6 +48,7 @@ fn examples() -> Vec<(&'static str, Value)> {
         ("up", json!({ "source": source, "batch": "10%", "apply": apply })),
         ("up", json!({ "source": saved, "apply": unsaved })),
         ("history", json!({ "version": 7, "from": 3, "diff": true })),
+        ("drift-unmanaged", json!({ "entry": "/etc/motd" })),
         ("rollback", json!({ "version": 7, "limit": "web-1", "batch": "1", "apply": apply })),
         ("rollback", json!({ "apply": unsaved })),
         ("rollback-plan", json!({ "version": 7, "limit": "web-1" })),

@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 67] = [
+const COMMANDS: [(&str, &str); 68] = [
     ("audit", "audit"),
     ("backup", "state backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -33,6 +33,7 @@ const COMMANDS: [(&str, &str); 67] = [
     ("doctor", "doctor"),
     ("down-dry-run", "down --dry-run"),
     ("drift", "drift"),
+    ("drift-unmanaged", "drift --unmanaged"),
     ("upgrade-dry-run", "upgrade --dry-run"),
     ("event", "gossip event deploy"),
     ("exec", "exec web-1 -- true"),

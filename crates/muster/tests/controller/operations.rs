@@ -5,8 +5,8 @@ use std::os::unix::net::UnixStream;
 
 use muster_client::operation::{Answer, Operation, OperationState};
 use muster_client::request::{
-    ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, PlanDown, PlanRollback, Rollback,
-    Scale, Source, Up,
+    ChangeNodes, Confirm, CopyFiles, Down, Exec, File, FindUnmanaged, NodeAction, Options, Plan, PlanDown,
+    PlanRollback, Rollback, Scale, Source, Up,
 };
 use muster_client::result::ExecResult;
 use muster_client::{Client, ClusterName, Credentials, Endpoint, Error, Redacted};
@@ -290,6 +290,14 @@ async fn a_change_and_its_rollback_are_limited_to_some_nodes() {
     client.run(&up, &file("two")).await.unwrap();
     assert_eq!(contents().await, ["one", "two"]);
     client.run(&everywhere, &file("two")).await.unwrap();
+
+    client.run(&Exec::new(lab(), "web-1", &["ln", "-s", "motd", "/etc/by-hand"]), &Options::default()).await.unwrap();
+    let mut search = FindUnmanaged::new(lab());
+    let report = client.run(&search, &Options::default()).await.unwrap();
+    assert_eq!(report["findings"][0]["name"], "/etc/by-hand", "{report}");
+    search.entry = Some("/etc/by-hand".to_owned());
+    let report = client.run(&search, &Options::default()).await.unwrap();
+    assert_eq!(report["entries"][0]["text"], "files:\n  \"/etc/by-hand\":\n    link: \"motd\"\n");
 
     let mut preview = PlanRollback::new(lab());
     preview.version = Some(1);

@@ -34,9 +34,10 @@ const fn field(
     ResultField { field, type_name, document, kinds }
 }
 
-pub(super) const RESULTS: [ResultField; 12] = [
+pub(super) const RESULTS: [ResultField; 13] = [
     field("plan", "PlanResult", "plan", &["plan", "rollback-plan"]),
     field("history", "VersionList", "history", &["history"]),
+    field("unmanaged", "UnmanagedResult", "drift-unmanaged", &["drift-unmanaged"]),
     field("run", "RunResult", "up", &["up", "rollback", "scale", "start", "stop", "down", "node"]),
     field("removal", "RemovalPreview", "down-dry-run", &["down-plan"]),
     field("expiry", "ExtendResult", "extend", &["extend"]),

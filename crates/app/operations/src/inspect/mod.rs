@@ -2,4 +2,5 @@
 
 pub mod explain;
 pub mod status;
+pub mod unmanaged;
 pub mod usage;

@@ -123,6 +123,8 @@ struct Shared {
     orders: tokio::sync::Mutex<()>,
     /// Held while the access of people ends, which must not wait for a document.
     ending_access: tokio::sync::Mutex<()>,
+    /// Held while the files of the node are read for `drift --unmanaged`.
+    observing: Arc<tokio::sync::Mutex<()>>,
     trial: TrialStore,
     state: Mutex<State>,
 }
@@ -159,6 +161,7 @@ impl Shared {
             supervisor,
             orders: tokio::sync::Mutex::new(()),
             ending_access: tokio::sync::Mutex::new(()),
+            observing: Arc::default(),
             trial: TrialStore::open(&folder),
             state: Mutex::new(State {
                 journal,

@@ -75,6 +75,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .get(HAS_LOST_SUDO.path, has_lost_sudo)
         .get("/logs", logs);
     super::steps::data::routes::add(parts, &applier);
+    super::request::unmanaged::add(parts, &applier);
     Ok(applier)
 }
 

@@ -111,6 +111,7 @@ impl Worker {
             tracing::warn!(%error, "cannot record which units the configuration has touched");
         }
         let power = self.power(phase);
+        self.shared.record_baseline_later(&self.run);
         self.finish(phase);
         if phase == ConfigPhase::Done {
             self.note_services(services).await;
@@ -151,6 +152,7 @@ impl Worker {
 
     /// A removal that fails keeps the steps from running only if an `undo` is left, and nothing keeps access from ending.
     async fn converge(&mut self) -> Result<(), Stop> {
+        self.set_terms();
         let holders = self.record_grants()?;
         let settings = self.undo_removed(Stage::Access).await;
         if self.verify_sources().await.is_err() {
@@ -165,6 +167,7 @@ impl Worker {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
         self.enable_declared_units().await;
+        self.retry_conditions().await;
         if let Err(error) = self.shared.on_thread(Shared::restart_reverted_units).await {
             self.run.warn(error.to_string());
         }
@@ -241,6 +244,7 @@ impl Worker {
         let files_end = self.document.steps.iter().rposition(writes_files).unwrap_or(0);
         let after_files =
             (files_end..self.document.steps.len()).find(|at| self.document.steps[*at].purpose() >= Purpose::Command);
+        let daemons_start = self.first_user_of_daemons();
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
@@ -250,6 +254,9 @@ impl Worker {
             Box::pin(self.pass_gate(&mut gate, index)).await?;
             if after_files == Some(index) && held.is_empty() {
                 self.reload_for_removals(Attempt::First).await?;
+            }
+            if index == daemons_start {
+                self.start_new_daemons().await;
             }
             if held.contains(self.document.steps[index].id.as_str()) || gate.early_mounts.contains(&index) {
                 index += 1;
@@ -267,6 +274,7 @@ impl Worker {
             self.shared.certificates.assign_owners();
         }
         Box::pin(self.pass_gate(&mut gate, index)).await?;
+        self.start_new_daemons().await;
         if held.is_empty() { self.record_data().await } else { Err(Stop) }
     }
 
@@ -325,9 +333,9 @@ impl Worker {
         if matches!(step.purpose(), Purpose::Software | Purpose::Service) && !tests_itself {
             self.commands_ran = true;
         }
-        let result = match self.mark_reloads(index) {
+        let result = match self.mark_reloads(index).map_err(StepError::Journal).and(self.hold_new_daemons(index)) {
             Ok(()) => self.apply(index, memo, interrupted, left_over).await,
-            Err(error) => Err(StepError::Journal(error)),
+            Err(error) => Err(error),
         };
         let duration_ms = milliseconds(begun.elapsed());
         let result = match result {

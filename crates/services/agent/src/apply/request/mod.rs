@@ -3,6 +3,7 @@
 mod content;
 mod follow;
 mod lineage;
+pub(super) mod unmanaged;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -193,7 +194,10 @@ impl Shared {
         }
         let mut opened = None;
         let compared = self.compare(&self.machine, &document, &request.origins, done_before.as_deref());
-        let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
+        let (carried, mut removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
+        if !restricted.is_empty() {
+            removed.end_access_of(&self.withheld().map_err(ApplyRefusal::Journal)?);
+        }
         let mut spared = BTreeSet::new();
         if done_before.is_some() {
             spared.extend([self.changed_files(&document, &carried), self.deleted_accounts(&document)].concat());

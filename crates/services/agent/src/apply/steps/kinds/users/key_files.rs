@@ -1,6 +1,6 @@
 //! Finds the files from which sshd takes keys, reads them, and removes keys from them. All functions may block.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -18,7 +18,9 @@ const USUAL_PATTERNS: [&str; 2] = [".ssh/authorized_keys", ".ssh/authorized_keys
 /// It need not exist.
 pub(super) struct KeyFile {
     pub(super) account: String,
-    path: PathBuf,
+    pub(super) path: PathBuf,
+    /// Whether sshd reads it for all accounts.
+    pub(super) is_common: bool,
 }
 
 /// The files of a node, each with the keys that leave it.
@@ -29,7 +31,7 @@ impl KeyFile {
         Ok(self.text(machine)?.lines().filter_map(|line| parse_key(&self.account, line)).collect())
     }
 
-    fn text(&self, machine: &Machine) -> Result<String, StepError> {
+    pub(super) fn text(&self, machine: &Machine) -> Result<String, StepError> {
         let mut text = String::new();
         users::edit_keys(machine, &self.account, &self.path, |bytes| {
             text = String::from_utf8_lossy(bytes).into_owned();
@@ -39,7 +41,7 @@ impl KeyFile {
     }
 
     /// Whether another account has the same file, through a link or a common home.
-    fn is_shared(&self, files: &[Self]) -> bool {
+    pub(super) fn is_shared(&self, files: &[Self]) -> bool {
         let Ok(own) = fs_err::canonicalize(&self.path) else { return false };
         let mut others = files.iter().filter(|other| other.account != self.account);
         others.any(|other| fs_err::canonicalize(&other.path).is_ok_and(|path| path == own))
@@ -105,6 +107,15 @@ pub(super) fn of_node(machine: &Machine, users: &BTreeSet<String>, problems: &mu
     of_accounts(machine, &names, problems)
 }
 
+/// The text of each file of a local account, with that account.
+pub(in crate::apply) fn local_texts(
+    machine: &Machine,
+    problems: &mut Vec<String>,
+) -> Vec<(String, Result<String, StepError>)> {
+    let files = of_node(machine, &BTreeSet::new(), problems);
+    files.iter().map(|file| (file.account.clone(), file.text(machine))).collect()
+}
+
 /// The local accounts in their order, which begins with root, and then these users.
 pub(super) fn account_names(machine: &Machine, users: &BTreeSet<String>, problems: &mut Vec<String>) -> Vec<String> {
     let passwd = fs_err::read(machine.inside("/etc/passwd")).map_err(|error| problems.push(error.to_string()));
@@ -126,7 +137,7 @@ pub(super) fn of_accounts(machine: &Machine, names: &[String], problems: &mut Ve
         let Ok(Some(user)) = machine.directory().user(name).map_err(|error| problems.push(error.one_line())) else {
             continue;
         };
-        let mut paths = BTreeSet::new();
+        let mut paths = BTreeMap::new();
         for pattern in &patterns {
             let is_common = pattern.starts_with('/') && !pattern.contains('%');
             let path = pattern.replace("%h", &user.home).replace("%u", name).replace("%U", &user.uid.to_string());
@@ -134,11 +145,11 @@ pub(super) fn of_accounts(machine: &Machine, names: &[String], problems: &mut Ve
             for path in sshd_settings::expand(machine.root(), &path) {
                 // Accounts of programs often have the home of root.
                 if seen.insert(path.clone()) || !is_common && !is_of_system(&user) {
-                    paths.insert(path);
+                    paths.insert(path, is_common);
                 }
             }
         }
-        files.extend(paths.into_iter().map(|path| KeyFile { account: name.clone(), path }));
+        files.extend(paths.into_iter().map(|(path, is_common)| KeyFile { account: name.clone(), path, is_common }));
     }
     files
 }
