@@ -21,7 +21,7 @@ from muster._errors import (
 from muster._files import StrPath
 from muster._operation import Event, Operation
 from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
-from muster._tasks import Task, TaskResult, Tasks
+from muster._tasks import Task, TaskItem, TaskResult, Tasks
 
 __version__ = "0.6.0"
 __all__ = [
@@ -45,6 +45,7 @@ __all__ = [
     "Run",
     "Service",
     "Task",
+    "TaskItem",
     "TaskResult",
     "Tasks",
     "Unreachable",

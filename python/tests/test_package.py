@@ -269,5 +269,15 @@ def test_tasks_run_on_a_worker(controller):
             assert [result.stdout for result in task.results()] == ["frame 1\n", "frame 2\n", "frame 3\n"]
             failing = client.tasks.submit("exit 7")
             assert (failing.wait(), failing.results()[0].exit_code) == (False, 7)
+
+            scenes = client.tasks.submit(["test", "{{.}}", "!=", "5"], items=range(3, 8), after=[task], cpus=0.5)
+            assert not scenes.wait()
+            assert [result.item for result in scenes.results() if result.exit_code != 0] == [5]
+            assert scenes.rerun(items=[4], copy=True, timeout="1m").wait()
+            fields = client.tasks.submit("echo {{.name}} {{.on}} $PWD", items=[{"name": "it's", "on": True}])
+            assert fields.wait()
+            assert fields.output(item=fields.items()[0]).decode() == f"it's true {os.getcwd()}\n"
+            with pytest.raises(TypeError, match="not a str"):
+                client.tasks.submit(["true"], items="abc")
         finally:
             worker.terminate()

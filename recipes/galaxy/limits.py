@@ -7,6 +7,7 @@ from typing import Any
 from muster_runner import MusterJobRunner
 
 TEMPORARY_FAILURE = 75
+KILLED = "137"
 # The script of a job stores the tool's exit code in a file, and succeeds. After the last attempt the task succeeds,
 # too, so that Galaxy shows the tool's own error. The trap lets the script stop its container before the task ends.
 ATTEMPT = f"""trap : TERM
@@ -37,12 +38,16 @@ class LimitedJobRunner(MusterJobRunner):  # type: ignore[misc]
         )
         files = [state.job_file, state.output_file, state.error_file, state.exit_code_file]
         retries = int(settings["muster_retries"])
+        failures = [f"exit:{TEMPORARY_FAILURE}", "start"]
+        # A kill for lack of memory fails the task, even though the script goes on.
+        if KILLED in str(settings["muster_retry_codes"]).split():
+            failures.append("memory")
         task: dict[str, Any] = {
             "name": f"galaxy-{job.id}",
             "command": ["sh", "-c", ATTEMPT, *files, str(retries), str(settings["muster_retry_codes"])],
             "env": {"GALAXY_SLOTS": str(cpus), "GALAXY_MEMORY_MB": str(memory_mb)},
             "needs": {"cpu_milli": cpus * 1000, "memory_bytes": memory_mb << 20},
-            "retry": [{"on": failure, "times": retries} for failure in (f"exit:{TEMPORARY_FAILURE}", "start")],
+            "retry": [{"on": failure, "times": retries} for failure in failures],
         }
         if timeout_s := limit(job_wrapper, "timelimit", "muster_timeout_s"):
             task["timeout_ms"] = timeout_s * 1000

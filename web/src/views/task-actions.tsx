@@ -8,40 +8,38 @@ import { plural } from "../format";
 import { Field, Opens, RequestDialog } from "../parts/action";
 import { Loaded } from "../parts/basics";
 import { programWords } from "./node-actions";
-import { commandOf, itemName, outcomeText } from "./task-text";
+import { commandOf, outcomeText } from "./task-text";
 
 const FAILURES_SHOWN_MAX = 3;
 
-/** Returns a function that submits the task. Calling it again after a lost response creates no second one. */
-function useSubmission(spec: Api["TaskSpecInput"]) {
-  const key = useMemo(() => crypto.randomUUID(), [JSON.stringify(spec)]);
+/** Returns a function that creates a task. Calling it again after a lost response creates no second one. */
+function useSubmission(path: string, body: object) {
+  const key = useMemo(() => crypto.randomUUID(), [JSON.stringify(body)]);
   return async () =>
-    location.assign(`#/tasks/${(await post<Api["Tasks"]>("tasks", spec, { "idempotency-key": key })).ids}`);
+    location.assign(`#/tasks/${(await post<Api["Tasks"]>(path, body, { "idempotency-key": key })).ids}`);
 }
+
+type Options = Record<string, string>;
+
+/** The API takes the options of commands as fields. */
+const given = (options: Options) => Object.fromEntries(Object.entries(options).filter(([, value]) => value));
+
+const flags = (options: Options) => Object.entries(given(options)).map(([flag, value]) => `--${flag}=${value}`);
 
 export function Submit() {
   const [typed, setTyped] = useState("");
   const [options, setOptions] = useState({ name: "", array: "", queue: "", cpus: "" });
-  const { name, array, queue, cpus } = options;
   const field = (key: keyof typeof options) => ({
     value: options[key],
     set: (value: string) => setOptions((old) => ({ ...old, [key]: value })),
   });
   const command = programWords(typed);
-  const [first, last] = array.split("-").map(Number);
-  const send = useSubmission({
-    command,
-    ...(name && { name }),
-    ...(queue && { queue }),
-    ...(array && { items: { first, last } }),
-    ...(cpus && { needs: { cpu_milli: Math.round(Number(cpus) * 1000) } }),
-  });
-  const flags = Object.entries(options).flatMap(([flag, value]) => (value ? [`--${flag}=${value}`] : []));
+  const send = useSubmission("tasks", { command, ...given(options) });
   return (
     <RequestDialog
       title="Submit a task"
       verb="Submit"
-      words={["task", "submit", ...flags, "--", ...command]}
+      words={["task", "submit", ...flags(options), "--", ...command]}
       send={send}
     >
       <Field label="Command" required value={typed} set={setTyped} />
@@ -62,16 +60,18 @@ export function Submit() {
 }
 
 /** Changes an existing task. */
-async function order(verb: "rerun" | "cancel", { id }: Task) {
-  const { ids } = await post<Api["Tasks"]>(`tasks/${verb}`, { ids: `${id}` });
+async function order(verb: "rerun" | "cancel", { id }: Task, options: Options = {}) {
+  const { ids } = await post<Api["Tasks"]>(`tasks/${verb}`, { ids: `${id}`, ...given(options) });
   if (!ids) throw new Problem("nothing was done, because the state of the task has changed meanwhile");
 }
 
 function Rerun({ task }: { task: Task }) {
-  const { id, state, items } = task;
+  const { id, state, items, spec } = task;
   const [isCopy, setCopy] = useState(state === "succeeded");
-  const spec = { ...task.spec, after: undefined, not_before: undefined, deadline: undefined };
-  const submitCopy = useSubmission(spec);
+  const [memory, setMemory] = useState("");
+  const [timeout, setTimeLimit] = useState("");
+  const changes = { memory, timeout };
+  const submitCopy = useSubmission("tasks/rerun", { ids: `${id}`, copy: true, ...given(changes) });
   const what = items
     ? `only the ${plural(items.total - items.succeeded, "item")} that did not succeed`
     : "the task again";
@@ -79,8 +79,8 @@ function Rerun({ task }: { task: Task }) {
     <RequestDialog
       title={`Rerun task #${id} ${spec.name ?? ""}`}
       verb="Rerun"
-      words={["task", "rerun", ...(isCopy ? ["--copy"] : []), `${id}`]}
-      send={isCopy ? submitCopy : () => order("rerun", task)}
+      words={["task", "rerun", ...(isCopy ? ["--copy"] : []), `${id}`, ...flags(changes)]}
+      send={isCopy ? submitCopy : () => order("rerun", task, changes)}
     >
       <p>
         <code>{commandOf(spec)}</code>{" "}
@@ -94,8 +94,12 @@ function Rerun({ task }: { task: Task }) {
       <p>
         {isCopy
           ? "Runs a copy as a new task, without waiting for other tasks or a start time. This one keeps its result."
-          : `Runs ${what}. The task keeps its number.`}
+          : `Runs ${what}. The task keeps its number, and later tasks that it has cancelled wait for it again.`}
       </p>
+      <div class="fields">
+        <Field label="Memory" placeholder="unchanged" help="Such as 8G." value={memory} set={setMemory} />
+        <Field label="Time limit" placeholder="unchanged" help="Such as 2h." value={timeout} set={setTimeLimit} />
+      </div>
       {items && state !== "succeeded" && (
         <label class="row">
           <input type="checkbox" checked={isCopy} onChange={() => setCopy(!isCopy)} /> Run all items instead
@@ -107,21 +111,21 @@ function Rerun({ task }: { task: Task }) {
 
 /** Helps to judge whether another try can succeed. */
 function Failures({ task }: { task: Task }) {
-  const path = `tasks/${task.id}/runs?failed=true&limit=${FAILURES_SHOWN_MAX}`;
-  const live = useOnce(path, (signal) => request<Api["RunView"][]>(path, { signal }));
+  const path = `tasks/${task.id}/items?failed=true&limit=${FAILURES_SHOWN_MAX}`;
+  const live = useOnce(path, (signal) => request<Api["ItemPage"]>(path, { signal }));
   return (
     <Loaded live={live} waiting="Reading what has failed">
-      {(runs) =>
-        runs.length > 0 && (
+      {({ items }) =>
+        items.length > 0 && (
           <div class="notice bad">
-            {runs.map(({ run, worker, outcome, stderr }) => (
+            {items.map(({ number, value, worker, outcome, error }) => (
               <p>
-                <strong>{task.items ? `Item ${itemName(task, run.item ?? 0)}` : "It"} failed</strong> on {worker}:{" "}
-                {outcome && outcomeText(outcome)}
-                <code class="clamped">{typeof stderr === "string" && stderr.trim().split("\n").at(-1)}</code>
+                <strong>{task.items ? `Item ${number}` : "It"} failed</strong>
+                {!task.spec.items && value && ` (${value})`} on {worker}: {outcome && outcomeText(outcome)}
+                <code class="clamped">{error}</code>
               </p>
             ))}
-            {task.items && task.items.failed > runs.length && (
+            {task.items && task.items.failed > items.length && (
               <p>The task's page lists all {task.items.failed} that failed.</p>
             )}
           </div>

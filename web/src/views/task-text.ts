@@ -24,8 +24,6 @@ export const needsText = ({ needs, labels }: Api["TaskSpec"]) =>
 /** The fields of all kinds of outcome. */
 type Outcome = Api["Outcome"] & { code?: number; signal?: number; message?: string };
 
-export const isSuccess = ({ code }: Outcome) => code === 0;
-
 export const outcomeText = ({ how, code, signal, message }: Outcome) =>
   ({
     exited: `exit code ${code}`,

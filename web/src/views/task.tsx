@@ -19,16 +19,17 @@ import {
   Message,
   Table,
   Time,
+  toneOf,
 } from "../parts/basics";
 import { linkWith, route } from "../route";
 import { TaskActions } from "./task-actions";
-import { commandOf, isSuccess, itemName, needsText, outcomeText, runTime, taskTone } from "./task-text";
+import { commandOf, itemName, needsText, outcomeText, runTime, taskTone } from "./task-text";
 
 const PAGE_ROWS = 25;
 /** Larger arrays show the output of one item at a time. */
 const ITEMS_TOGETHER_MAX = 1000;
 
-export function Progress({ task: { id, items, reason, outcome, worker } }: { task: Task }) {
+export function Progress({ task: { id, items, reason, outcome, worker, error } }: { task: Task }) {
   const text =
     reason ?? (!items && [outcome && outcomeText(outcome), worker && `on ${worker}`].filter(Boolean).join(" "));
   return (
@@ -46,6 +47,7 @@ export function Progress({ task: { id, items, reason, outcome, worker } }: { tas
         </p>
       )}
       {text && <Message text={text} />}
+      {error && !items && <code class="clamped">{error}</code>}
     </>
   );
 }
@@ -85,6 +87,8 @@ export function TaskView({ id }: { id: string }) {
                   Started: task.started_at && <Time at={task.started_at} />,
                   Ended: task.ended_at && <Time at={task.ended_at} />,
                   [task.ended_at ? "Took" : "Running for"]: runTime(task),
+                  Sent: task.spec.files?.map(({ path }) => path).join(", "),
+                  Note: task.notes?.join("; "),
                   Attempts: task.attempts > 1 && task.attempts,
                 }}
               />
@@ -106,25 +110,28 @@ export function TaskView({ id }: { id: string }) {
 
 function Items({ task }: { task: Task }) {
   const { page: from, items, item: shown } = route().query;
-  const query = { from, failed: items === "failed", limit: PAGE_ROWS + 1 };
-  const live = useGet<Api["RunView"][]>(withQuery(`tasks/${task.id}/runs`, query), 2000);
+  const query = { from, failed: items === "failed", limit: PAGE_ROWS };
+  const live = useGet<Api["ItemPage"]>(withQuery(`tasks/${task.id}/items`, query), 2000);
+  const isList = !task.spec.items;
   return (
-    <Card title="Items">
-      <Choice label="Items" name="items" options={{ all: "All that started", failed: "Failed" }} />
+    <Card title="Items" words={["task", "items", `${task.id}`, ...(query.failed ? ["--failed"] : [])]}>
+      <Choice label="Items" name="items" options={{ all: "All", failed: "Failed" }} />
       <Loaded live={live} waiting="Reading the items">
-        {(runs) => (
+        {({ items, next }) => (
           <>
             <Table columns={["Item", "Result", "Worker", "Took"]} empty="There are none.">
-              {runs.slice(0, PAGE_ROWS).map(({ run: { item = 0 }, outcome, worker, duration_us }) => (
-                <tr key={item} aria-current={`${item}` === shown}>
-                  <td>
-                    <a href={linkWith({ item })}>Item {itemName(task, item)}</a>
+              {items.map(({ index, number, value, state, outcome, error, worker, duration_us }) => (
+                <tr key={index} aria-current={`${index}` === shown}>
+                  <td class={isList ? "text" : undefined}>
+                    <a href={linkWith({ item: index })}>Item {number}</a>
+                    {isList && <code class="clamped">{value}</code>}
                   </td>
-                  <td class={`text marked ${outcome ? (isSuccess(outcome) ? "good" : "bad") : "busy"}`}>
-                    {outcome ? outcomeText(outcome) : "running"}
+                  <td class={`text marked ${toneOf(state)}`}>
+                    {outcome && (state === "succeeded" || state === "failed") ? outcomeText(outcome) : state}
+                    {error && <code class="clamped">{error}</code>}
                   </td>
                   <td>{worker}</td>
-                  <td>{outcome && duration(duration_us / 1000)}</td>
+                  <td>{typeof duration_us === "number" && duration(duration_us / 1000)}</td>
                 </tr>
               ))}
             </Table>
@@ -134,8 +141,8 @@ function Items({ task }: { task: Task }) {
                   First
                 </a>
               )}
-              {runs[PAGE_ROWS] && (
-                <a class="button" href={linkWith({ page: runs[PAGE_ROWS].run.item })}>
+              {next && (
+                <a class="button" href={linkWith({ page: next })}>
                   Next
                 </a>
               )}

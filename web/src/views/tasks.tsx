@@ -163,15 +163,16 @@ const Workers = () => (
     <Loaded live={useGet<Api["WorkerView"][]>("workers", 5000)} waiting="Listing workers">
       {(workers) => (
         <Table
-          columns={["Worker", "Processors", "Memory", "GPUs", "Queues", "Labels"]}
+          columns={["Worker", "Processors", "Memory", "GPUs", "Enforces", "Queues", "Labels"]}
           empty="There are no workers. Run `muster worker`, or add `worker: true` to a group of a cluster."
         >
-          {workers.map(({ name, total, queues, labels }) => (
+          {workers.map(({ name, total, queues, labels, enforces_memory }) => (
             <tr>
               <td>{name}</td>
               <td>{(total.cpu_milli ?? 0) / 1000}</td>
               <td>{bytes(total.memory_bytes ?? 0)}</td>
               <td>{total.gpus ?? 0}</td>
+              <td>{enforces_memory ? "time, memory" : "time"}</td>
               <td>{queues?.join(", ") || "all"}</td>
               <td class="text">
                 {Object.entries(labels ?? {})

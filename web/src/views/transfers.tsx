@@ -62,6 +62,14 @@ function Row({ transfer }: { transfer: Printed["Transfer"] }) {
         {report?.failures.slice(0, FAILURES_SHOWN_MAX).map((failure) => (
           <div class="marked bad">{failure.message}</div>
         ))}
+        {report && report.failures.length > FAILURES_SHOWN_MAX && (
+          <details>
+            <summary>{plural(report.failures.length - FAILURES_SHOWN_MAX, "more failure")}</summary>
+            {report.failures.slice(FAILURES_SHOWN_MAX).map((failure) => (
+              <div class="marked bad">{failure.message}</div>
+            ))}
+          </details>
+        )}
       </td>
       <td>
         {counts.files_total > 0 && (

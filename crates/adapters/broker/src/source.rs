@@ -203,7 +203,7 @@ impl State {
     fn hold(&mut self, id: String, spec: TaskSpec, message: Message, attempt: u32) {
         self.last_task += 1;
         let run = RunId { task: TaskId(self.last_task), item: 0, attempt };
-        let run = Run { id: run, reply: self.number + 1, value: None };
+        let run = Run { id: run, reply: self.number + 1, value: None, returned: 0 };
         self.held.insert(run.id.task, Held { id, spec: Arc::new(spec), message, run, stop: None });
         self.renewed_at.get_or_insert_with(Instant::now);
     }

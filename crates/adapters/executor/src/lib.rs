@@ -4,12 +4,13 @@
 //! no data moves between threads, and a child dies with its slot's thread. A `StopSignal` stops a run from another thread.
 
 mod container;
-mod data;
 mod output;
 mod process;
 mod process_group;
+mod run_folder;
 mod shortage;
 mod slot;
+mod staging;
 mod stop_signal;
 mod task_range;
 
@@ -17,8 +18,8 @@ mod task_range;
 mod tests;
 
 pub use container::sweep;
-pub use data::{DATA_VARIABLE, MOUNT_VARIABLE};
 pub use muster_containers::{Engine, Settings};
 pub use output::Sink;
 pub use slot::{Assignment, Shared, Slot};
+pub use staging::{DATA_VARIABLE, StagedFile, Staging};
 pub use stop_signal::{Halt, StopSignal};

@@ -81,7 +81,7 @@ pub(crate) struct SlotGroup {
 struct Memory {
     limit: PathBuf,
     /// Has the number of out-of-memory kills.
-    events: PathBuf,
+    events: File,
     killed: u64,
     /// With v1, only runs with a limit are added to its cgroup.
     join: Option<File>,
@@ -99,24 +99,24 @@ impl SlotGroup {
         let unified = places.iter().find(|(controller, _)| controller.is_none());
         let Some((_, path)) = unified else { return Err(io::ErrorKind::Unsupported.into()) };
         let memory = places.iter().find(|(controller, _)| *controller == Some("memory"));
+        let open = |path: &PathBuf| fs_err::File::open(path).map(|file| file.into_parts().0);
         let memory = match memory {
             Some((_, folder)) => Some(Memory {
                 limit: folder.join("memory.limit_in_bytes"),
-                events: folder.join("memory.oom_control"),
+                events: open(&folder.join("memory.oom_control"))?,
                 killed: 0,
                 join: Some(fs_err::OpenOptions::new().write(true).open(folder.join("cgroup.procs"))?.into_parts().0),
                 limited: false,
             }),
             None if path.join("memory.max").exists() => Some(Memory {
                 limit: path.join("memory.max"),
-                events: path.join("memory.events"),
+                events: open(&path.join("memory.events"))?,
                 killed: 0,
                 join: None,
                 limited: false,
             }),
             None => None,
         };
-        let open = |path: &PathBuf| fs_err::File::open(path).map(|file| file.into_parts().0);
         Ok(Self { folder: open(path)?, events: open(&path.join("cgroup.events"))?, path: path.clone(), memory })
     }
 
@@ -127,6 +127,10 @@ impl SlotGroup {
     pub(crate) fn joins(&self) -> Option<BorrowedFd<'_>> {
         let memory = self.memory.as_ref().filter(|memory| memory.limited)?;
         memory.join.as_ref().map(|file| file.as_fd())
+    }
+
+    pub(crate) fn can_limit_memory(&self) -> bool {
+        self.memory.is_some()
     }
 
     /// Applies to subsequent runs; 0 means no limit. Does nothing if the machine does not support limits.
@@ -149,7 +153,9 @@ impl SlotGroup {
     /// Whether the kernel killed a process here for lack of memory since the last call.
     pub(crate) fn ran_out_of_memory(&mut self) -> bool {
         let Some(memory) = &mut self.memory else { return false };
-        let text = fs_err::read_to_string(&memory.events).unwrap_or_default();
+        let mut bytes = [0; 256];
+        let length = memory.events.read_at(&mut bytes, 0).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes[..length]);
         let count = text.lines().find_map(|line| line.strip_prefix("oom_kill ")).and_then(|count| count.parse().ok());
         let count = count.unwrap_or(memory.killed);
         std::mem::replace(&mut memory.killed, count) < count

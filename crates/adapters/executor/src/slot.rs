@@ -13,23 +13,22 @@ use muster_sys::launch::Launcher;
 use muster_sys::process::Usage;
 use muster_sys::session::UserIds;
 use muster_sys::watchdog::adopt_orphans;
-use muster_task::template::fill;
-use muster_task::{DataFile, Ended, Outcome, Output, Run, Stream, TaskSpec};
+use muster_task::{Ended, Outcome, Output, Run, RunDetails, RunId, SharedFile, Stream, TaskSpec};
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 
 use crate::container;
-use crate::data::{self, DATA_COMMAND, MOUNT_VARIABLE, RunFolder};
-use crate::output::{Collector, Sink};
+use crate::output::{Collector, Order, Sink};
 use crate::process::{self, Environment, ProcessRun};
 use crate::process_group::{SlotGroup, WorkerGroup};
+use crate::run_folder::KEPT_DAYS;
 use crate::shortage::{not_started, retry_on_shortage};
+use crate::staging::{OutputsInUse, StagedRun};
 use crate::stop_signal::StopSignal;
 use crate::task_range;
 
 /// An environment variable of every run; identifies the processes that it leaves behind.
 pub(crate) const RUN: &str = "MUSTER_RUN";
-/// `EX_IOERR`.
-const OUTPUTS_NOT_STORED: i32 = 74;
 const OUTPUT_BYTES_MAX: u32 = 64 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -38,10 +37,12 @@ const BUFFER_BYTES: usize = 64 * 1024;
 pub struct Shared {
     scope: Option<WorkerGroup>,
     /// The environment of every run, without the task's own variables.
-    environment: BTreeMap<String, String>,
+    pub(crate) environment: BTreeMap<String, String>,
+    enforces_memory: bool,
+    pub(crate) outputs_in_use: OutputsInUse,
     containers: Option<Engine>,
     /// The account of the programs that run outside of containers, if it is not the worker's.
-    user: Option<UserIds>,
+    pub(crate) user: Option<UserIds>,
     pub(crate) null: File,
     runtime: tokio::runtime::Handle,
 }
@@ -60,7 +61,7 @@ pub struct Slot {
     pub(crate) shared: Arc<Shared>,
     launcher: Launcher,
     place: Option<SlotGroup>,
-    stop_signal: StopSignal,
+    pub(crate) stop_signal: StopSignal,
     buffer: Box<[u8]>,
 }
 
@@ -69,18 +70,37 @@ pub struct Slot {
 pub(crate) struct Finished {
     pub(crate) usage: Usage,
     pub(crate) failed_items: Vec<String>,
+    pub(crate) notes: Vec<String>,
+    pub(crate) kept_folder: Option<String>,
+    pub(crate) shared_files: Vec<SharedFile>,
+}
+
+/// A process of a run.
+pub(crate) struct Program<'a> {
+    pub(crate) command: &'a [String],
+    pub(crate) environment: &'a [(String, String)],
+    pub(crate) directory: Option<&'a Path>,
 }
 
 impl Shared {
     /// Must be called on the runtime that talks to the container engine. After this, only slots may start programs.
     pub fn new(environment: BTreeMap<String, String>, containers: Option<Engine>) -> io::Result<Self> {
-        let scope = WorkerGroup::open().filter(|scope| SlotGroup::new(scope, 0).is_ok());
+        let scope = WorkerGroup::open();
+        let first_slot = scope.as_ref().and_then(|scope| SlotGroup::new(scope, 0).ok());
+        let enforces_memory = first_slot.as_ref().is_some_and(SlotGroup::can_limit_memory);
+        let scope = scope.filter(|_| first_slot.is_some());
         if scope.is_none() {
             tracing::info!("cannot create cgroups: tasks are tracked by their sessions, without memory limits");
             adopt_orphans()?;
         }
         let null = fs_err::File::open("/dev/null")?.into_parts().0;
-        Ok(Self { scope, environment, containers, user: None, null, runtime: tokio::runtime::Handle::current() })
+        let (outputs_in_use, runtime) = (OutputsInUse::default(), tokio::runtime::Handle::current());
+        Ok(Self { scope, environment, enforces_memory, outputs_in_use, containers, user: None, null, runtime })
+    }
+
+    /// Whether the memory of runs outside of containers is limited.
+    pub fn enforces_memory(&self) -> bool {
+        self.enforces_memory
     }
 
     /// Only root can start programs as another account.
@@ -108,8 +128,9 @@ impl Slot {
         let spec = &assignment.spec;
         let (started_at, begun) = (Timestamp::now(), Instant::now());
         let kept_max = spec.output_bytes_max.unwrap_or(OUTPUT_BYTES_MAX) as usize;
-        let mut stdout = Collector::new(run, Stream::Stdout, kept_max, sink);
-        let mut stderr = Collector::new(run, Stream::Stderr, kept_max, sink);
+        let order = Mutex::new(Order::default());
+        let mut stdout = Collector::new(run, Stream::Stdout, kept_max, sink).ordered_by(&order);
+        let mut stderr = Collector::new(run, Stream::Stderr, kept_max, sink).ordered_by(&order);
         self.stop_signal.reset(run);
         // The worker of the previous attempt may have died on this machine.
         if run.attempt > 1
@@ -118,10 +139,21 @@ impl Slot {
             scope.kill_leftovers();
         }
         let until = spec.timeout_ms.map(|timeout| begun + Duration::from_millis(timeout));
-        let (outcome, finished) = if spec.inputs.is_empty() && spec.outputs.is_empty() {
-            self.carry_out(assignment, until, None, [&mut stdout, &mut stderr])
-        } else {
-            self.carry_out_with_data(assignment, until, [&mut stdout, &mut stderr])
+        let (outcome, finished) = self.fill_in_and_run(assignment, until, [&mut stdout, &mut stderr]);
+
+        // The message of a run that has not started is in its outcome.
+        let has_error = outcome.failure().is_some() && !matches!(outcome, Outcome::NotStarted { .. });
+        let error = has_error.then(|| Output::last_line(stderr.last_bytes())).flatten();
+        if let Some(folder) = &finished.kept_folder {
+            stderr.write_line(&format!("the files of this run stay on its node for {KEPT_DAYS} days, in {folder}"));
+        }
+        let details = RunDetails {
+            error,
+            notes: finished.notes,
+            folder: finished.kept_folder,
+            order: std::mem::take(&mut order.lock().marks),
+            stdout_end: Output(std::mem::take(&mut stdout.end)),
+            stderr_end: Output(std::mem::take(&mut stderr.end)),
         };
         Ended {
             run,
@@ -135,93 +167,37 @@ impl Slot {
             stdout: Output(stdout.kept),
             stderr: Output(stderr.kept),
             failed_items: finished.failed_items,
+            details,
+            shared_files: finished.shared_files,
         }
     }
 
-    fn carry_out_with_data(
+    fn fill_in_and_run(
         &mut self,
-        assignment: &Assignment,
+        written: &Assignment,
         until: Option<Instant>,
-        [stdout, stderr]: [&mut Collector<'_>; 2],
+        streams: [&mut Collector<'_>; 2],
     ) -> (Outcome, Finished) {
-        let spec = &*assignment.spec;
-        let needs_folder = spec.directory.is_none() || spec.container.is_some();
-        let own = match needs_folder.then(|| RunFolder::new(self.shared.user.as_ref())).transpose() {
-            Ok(own) => own,
-            Err(error) => {
-                return (not_started(format!("cannot create its folder: {error}"), &error), Finished::default());
-            }
-        };
-        let folder = own.as_ref().map_or(Path::new(spec.directory.as_deref().unwrap_or_default()), |own| &own.path);
-        match self.move_data(("fetch", &spec.inputs), assignment, folder, until, [stdout, stderr]) {
-            Outcome::Exited { code: 0 } => {}
-            Outcome::Exited { .. } => {
-                let message = String::from_utf8_lossy(&stderr.kept).trim().replace('\n', "; ");
-                return (Outcome::NotStarted { message }, Finished::default());
-            }
-            other => return (other, Finished::default()),
+        let mut assignment = written.clone();
+        if let Some(value) = &written.run.value
+            && let Err(error) = Arc::make_mut(&mut assignment.spec).fill_in(value)
+        {
+            return (Outcome::NotStarted { message: error.to_string() }, Finished::default());
         }
-        let here = Assignment {
-            spec: Arc::new(TaskSpec { directory: folder.to_str().map(str::to_owned), ..spec.clone() }),
-            ..assignment.clone()
-        };
-        let running = if spec.container.is_some() { assignment } else { &here };
-        let (outcome, finished) = self.carry_out(running, until, Some(folder), [stdout, stderr]);
-        if !outcome.is_success() {
-            return (outcome, finished);
+        let spec = &assignment.spec;
+        if spec.files.is_empty() && spec.inputs.is_empty() && spec.outputs.is_empty() {
+            return self.carry_out(&assignment, until, None, streams);
         }
-        let stored = self.move_data(("store", &spec.outputs), assignment, folder, until, [stdout, stderr]);
-        if let Some(own) = own.filter(|_| !stored.is_success()) {
-            stderr.write(own.keep().as_bytes());
+        let staged = StagedRun::new(&assignment, &written.spec, until);
+        if spec.works_in_shared_folder() {
+            self.run_in_shared_folder(&staged, streams)
+        } else {
+            self.run_in_own_folder(staged, streams)
         }
-        match stored {
-            Outcome::Exited { code: 1.. } => (Outcome::Exited { code: OUTPUTS_NOT_STORED }, finished),
-            other => (other, finished),
-        }
-    }
-
-    /// Uses the worker's variables and the task's, which may both contain credentials.
-    fn move_data(
-        &mut self,
-        (verb, files): (&str, &[DataFile]),
-        assignment: &Assignment,
-        folder: &Path,
-        until: Option<Instant>,
-        [stdout, stderr]: [&mut Collector<'_>; 2],
-    ) -> Outcome {
-        if files.is_empty() {
-            return Outcome::Exited { code: 0 };
-        }
-        let item = assignment.run.value.as_deref();
-        let is_one_of_many = item.is_some() && assignment.spec.items.as_ref().is_none_or(|items| items.count() > 1);
-        let variable = match data::variable(files, item, is_one_of_many) {
-            Ok(variable) => variable,
-            Err(error) => return Outcome::NotStarted { message: error.to_string() },
-        };
-        // The limit of the task's memory is not meant for the buffers of a transfer.
-        if let Some(Err(error)) = self.place.as_mut().map(|place| place.limit_memory(0)) {
-            return not_started(format!("cannot change the limit of memory on this node: {error}"), &error);
-        }
-        let mount = if assignment.spec.container.is_some() { data::mount_point(&assignment.spec) } else { "" };
-        let own = [variable, (MOUNT_VARIABLE.to_owned(), mount.to_owned())];
-        let all = self.shared.environment.clone().into_iter().chain(self.environment(assignment)).chain(own);
-        let environment: Vec<_> = all.collect::<BTreeMap<_, _>>().into_iter().collect();
-        let (run, command) = (assignment.run.id, ["/proc/self/exe", DATA_COMMAND, verb].map(str::to_owned));
-        let (directory, input) = (Some(folder), self.shared.null.as_fd());
-        let order = ProcessRun { run, command: &command, environment: &environment, directory, until, input };
-        let around = Environment {
-            stop_signal: &self.stop_signal,
-            place: self.place.as_ref(),
-            shared: false,
-            user: self.shared.user.as_ref(),
-        };
-        let running =
-            || process::run(&mut self.launcher, &order, &around, &mut self.buffer, [&mut *stdout, &mut *stderr]);
-        retry_on_shortage(&self.stop_signal, run, running).0
     }
 
     /// A container gets `mount` as its working folder.
-    fn carry_out(
+    pub(crate) fn carry_out(
         &mut self,
         assignment: &Assignment,
         until: Option<Instant>,
@@ -231,23 +207,9 @@ impl Slot {
         let refused = |message: String| (Outcome::NotStarted { message }, Finished::default());
         let (run, spec) = (assignment.run.id, &*assignment.spec);
         let environment = self.environment(assignment);
-        if let Some(batch) = &spec.batch {
-            if spec.container.is_some() {
-                return refused("batches cannot run in containers; use an array (`items`)".to_owned());
-            }
-            return task_range::run(
-                self,
-                &task_range::BatchRun { run, spec, batch, environment: &environment, until },
-                [stdout, stderr],
-            );
+        if spec.batch.is_some() && spec.container.is_some() {
+            return refused("batches cannot run in containers; use an array (`items`)".to_owned());
         }
-        let command = match &assignment.run.value {
-            Some(value) => match fill(&spec.command, value) {
-                Ok(command) => command,
-                Err(error) => return refused(error.to_string()),
-            },
-            None => spec.command.clone(),
-        };
         if let Some(wanted) = &spec.container {
             let Some(engine) = &self.shared.containers else {
                 return refused("this worker cannot reach Docker or Podman".to_owned());
@@ -257,7 +219,7 @@ impl Slot {
                 run,
                 spec,
                 wanted,
-                command: &command,
+                command: &spec.command,
                 environment: &environment,
                 gpus,
                 mount,
@@ -268,16 +230,39 @@ impl Slot {
                 (self.shared.runtime.block_on(running), Finished::default())
             });
         }
-        if let Some(place) = &mut self.place
-            && let Err(error) = place.limit_memory(spec.needs.memory_bytes)
-        {
-            let message = format!("cannot limit the task's memory on this node: {error}");
-            return (not_started(message, &error), Finished::default());
+        if let Err(outcome) = self.limit_memory(spec.needs.memory_bytes) {
+            return (outcome, Finished::default());
         }
-        let submitted_from = spec.submitted_from.as_deref().map(Path::new).filter(|folder| folder.is_dir());
-        let directory = spec.directory.as_deref().map(Path::new).or(submitted_from);
-        let input = self.shared.null.as_fd();
-        let order = ProcessRun { run, command: &command, environment: &environment, directory, until, input };
+        let mut notes = Vec::new();
+        if spec.needs.memory_bytes > 0 && !self.shared.enforces_memory {
+            notes.push("its worker does not enforce the limit of memory".to_owned());
+        }
+        if let Some(batch) = &spec.batch {
+            let order = task_range::BatchRun { run, spec, batch, environment: &environment, until };
+            let (outcome, finished) = task_range::run(self, &order, [stdout, stderr]);
+            return (outcome, Finished { notes, ..finished });
+        }
+        let directory = working_folder(spec, &mut notes);
+        let program = Program { command: &spec.command, environment: &environment, directory };
+        let (outcome, usage) = self.run_program(run, &program, until, [stdout, stderr]);
+        (outcome, Finished { usage, notes, ..Finished::default() })
+    }
+
+    /// Applies to the next programs; 0 means no limit.
+    pub(crate) fn limit_memory(&mut self, bytes: u64) -> Result<(), Outcome> {
+        let limited = self.place.as_mut().map_or(Ok(()), |place| place.limit_memory(bytes));
+        limited.map_err(|error| not_started(format!("cannot set the limit of memory on this node: {error}"), &error))
+    }
+
+    pub(crate) fn run_program(
+        &mut self,
+        run: RunId,
+        program: &Program<'_>,
+        until: Option<Instant>,
+        [stdout, stderr]: [&mut Collector<'_>; 2],
+    ) -> (Outcome, Usage) {
+        let Program { command, environment, directory } = *program;
+        let order = ProcessRun { run, command, environment, directory, until, input: self.shared.null.as_fd() };
         let around = Environment {
             stop_signal: &self.stop_signal,
             place: self.place.as_ref(),
@@ -287,17 +272,13 @@ impl Slot {
         let (outcome, usage) = retry_on_shortage(&self.stop_signal, run, || {
             process::run(&mut self.launcher, &order, &around, &mut self.buffer, [&mut *stdout, &mut *stderr])
         });
-        (self.explain(outcome), Finished { usage, ..Finished::default() })
+        (self.explain(outcome), usage)
     }
 
-    /// The kernel's out-of-memory kill looks like any other SIGKILL; a shell reports it by its exit code.
+    /// A kill for lack of memory fails the run whatever its exit code: the rest of a pipeline would succeed with half its input.
     pub(crate) fn explain(&mut self, outcome: Outcome) -> Outcome {
-        const KILLED: i32 = libc::SIGKILL;
-        const SHELL_CODE_KILLED: i32 = 128 + libc::SIGKILL;
-        let suspicious =
-            matches!(outcome, Outcome::Signalled { signal: KILLED } | Outcome::Exited { code: SHELL_CODE_KILLED });
-        let out_of_memory = suspicious && self.place.as_mut().is_some_and(SlotGroup::ran_out_of_memory);
-        if out_of_memory { Outcome::OutOfMemory } else { outcome }
+        let is_out_of_memory = self.place.as_mut().is_some_and(SlotGroup::ran_out_of_memory);
+        if is_out_of_memory && outcome != Outcome::Stopped { Outcome::OutOfMemory } else { outcome }
     }
 
     pub(crate) fn environment_of_run(&self) -> Environment<'_> {
@@ -316,7 +297,7 @@ impl Slot {
     }
 
     /// If a variable is set twice, the last value is used.
-    fn environment(&self, assignment: &Assignment) -> Vec<(String, String)> {
+    pub(crate) fn environment(&self, assignment: &Assignment) -> Vec<(String, String)> {
         let spec = &assignment.spec;
         let own = spec.env.iter().map(|(name, value)| (name.clone(), value.expose().clone()));
         if spec.env_only {
@@ -327,11 +308,11 @@ impl Slot {
         let base = base.filter(|(name, _)| !spec.env.contains_key(*name));
         let base = base.map(|(name, value)| (name.clone(), value.clone()));
         let mut all: Vec<(String, String)> = base.chain(own).collect();
-        let Run { id, reply: _, value } = &assignment.run;
+        let Run { id, reply: _, value, returned } = &assignment.run;
         let mut add = |name: &str, value: String| all.push((name.to_owned(), value));
         add(RUN, id.to_string());
         add("MUSTER_TASK_ID", id.task.to_string());
-        add("MUSTER_ATTEMPT", id.attempt.to_string());
+        add("MUSTER_ATTEMPT", id.attempt.saturating_sub(*returned).to_string());
         if let Some(value) = value {
             add("MUSTER_ITEM", value.clone());
             add("MUSTER_ITEM_INDEX", id.item.to_string());
@@ -345,6 +326,20 @@ impl Slot {
         }
         all
     }
+}
+
+/// `None` for the worker's own folder.
+fn working_folder<'a>(spec: &'a TaskSpec, notes: &mut Vec<String>) -> Option<&'a Path> {
+    if let Some(directory) = &spec.directory {
+        return Some(Path::new(directory));
+    }
+    let submitted_from = Path::new(spec.submitted_from.as_deref()?);
+    if submitted_from.is_dir() {
+        return Some(submitted_from);
+    }
+    let own = std::env::current_dir().unwrap_or_default();
+    notes.push(format!("its node has no folder {}, so it ran in {}", submitted_from.display(), own.display()));
+    None
 }
 
 /// The total size of the output if it exceeds the kept part.

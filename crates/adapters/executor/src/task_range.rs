@@ -9,10 +9,10 @@ use std::time::Instant;
 use muster_sys::launch::Launcher;
 use muster_sys::process::Usage;
 use muster_task::template::fill;
-use muster_task::{Batch, Items, Outcome, OutputChunk, RunId, Stream, TaskSpec};
+use muster_task::{Batch, Items, Outcome, RunId, Stream, TaskSpec};
 use parking_lot::Mutex;
 
-use crate::output::{Collector, Sink};
+use crate::output::{Collector, Quiet};
 use crate::process::{self, Environment};
 use crate::shortage::retry_on_shortage;
 use crate::slot::{Finished, Slot};
@@ -48,22 +48,11 @@ struct Done<'a, 'b> {
     has_begun: bool,
 }
 
-/// Discards live output: the items' output is combined here instead.
-struct Quiet;
-
-impl Sink for Quiet {
-    fn has_room(&self) -> bool {
-        true
-    }
-
-    fn take(&self, _: OutputChunk) {}
-}
-
 /// Each program's output is prefixed with its number, as in `7: text`. The batch succeeds if all programs do; otherwise its
 /// outcome is that of the first failure.
 pub(crate) fn run(slot: &mut Slot, order: &BatchRun<'_>, streams: [&mut Collector<'_>; 2]) -> (Outcome, Finished) {
     let Batch { first, last, step, parallel } = *order.batch;
-    let items = Items::Range { first, last, step };
+    let items = Items::range(first, last, step);
     let parallel = match parallel {
         0 => order.spec.needs.cpu_milli.div_ceil(1000),
         number => number.into(),

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use muster_containers::{Engine, Settings};
 use muster_sys::cgroup::Cgroups;
-use muster_task::{Batch, Container, Ended, Outcome, OutputChunk, Resources, Run, RunId, Stream, TaskId, TaskSpec};
+use muster_task::{
+    Batch, Container, Ended, Outcome, OutputChunk, Resources, Run, RunId, SentFile, Stream, TaskId, TaskSpec,
+};
 use muster_types::Redacted;
 use parking_lot::Mutex;
 
@@ -78,7 +80,7 @@ fn shell(script: &str) -> TaskSpec {
 }
 
 fn assignment(spec: TaskSpec) -> Assignment {
-    let run = Run { id: RunId { task: TaskId(7), item: 3, attempt: 1 }, reply: 1, value: None };
+    let run = Run { id: RunId { task: TaskId(7), item: 3, attempt: 1 }, reply: 1, value: None, returned: 0 };
     Assignment { run, spec: Arc::new(spec), gpus: Vec::new() }
 }
 
@@ -110,6 +112,25 @@ fn the_environment_includes_the_worker_s_unless_the_task_replaces_it() {
     assert_eq!(String::from_utf8(ended.stdout.0).unwrap(), expected);
     let alone = TaskSpec { command: vec!["env".to_owned()], env, env_only: true, ..TaskSpec::default() };
     assert_eq!(run(alone).stdout.0, b"A=1 2\n");
+}
+
+#[test]
+fn a_failed_run_keeps_its_folder_with_the_sent_script_and_reports_its_last_error() {
+    let script = b"#!/bin/sh\necho evidence >log; seq 100000 >&2; echo \"no $1\" >&2; exit 3\n".to_vec();
+    let files = vec![SentFile::new("bin/analyse", script)];
+    let mut task = assignment(TaskSpec { files, ..TaskSpec::new(&["bin/analyse", "{{.}}"]) });
+    task.run.value = Some("liver".to_owned());
+    let details = slot().run(&task, &Kept::default()).details;
+    assert_eq!(details.error.as_deref(), Some("no liver"));
+    let folder = std::path::PathBuf::from(details.folder.unwrap());
+    assert_eq!(fs_err::read_to_string(folder.join("log")).unwrap(), "evidence\n");
+    fs_err::remove_dir_all(folder.parent().unwrap()).unwrap();
+}
+
+#[test]
+fn a_run_says_when_its_node_lacks_the_folder_of_its_submitter() {
+    let notes = run(TaskSpec { submitted_from: Some("/no/such/folder".to_owned()), ..shell("true") }).details.notes;
+    assert!(notes[0].starts_with("its node has no folder /no/such/folder, so it ran in /"), "{notes:?}");
 }
 
 #[test]
@@ -232,6 +253,9 @@ fn a_run_that_exceeds_its_memory_limit_is_recognised() {
     let mut greedy = shell("head -c 300M /dev/zero | tail -n 1");
     greedy.needs.memory_bytes = 20 << 20;
     assert_eq!(run(greedy).outcome, Outcome::OutOfMemory);
+    let mut hidden = shell("head -c 300M /dev/zero | tail -n 1 | sort");
+    hidden.needs.memory_bytes = 20 << 20;
+    assert_eq!(run(hidden).outcome, Outcome::OutOfMemory);
     let mut modest = shell("echo enough");
     modest.needs.memory_bytes = 20 << 20;
     assert_eq!(run(modest).outcome, Outcome::Exited { code: 0 });

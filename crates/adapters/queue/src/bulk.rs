@@ -5,14 +5,14 @@ use std::ops::RangeInclusive;
 
 use muster_queue::Now;
 use muster_queue_port::QueueError;
-use muster_sql::{Connection, params};
+use muster_sql::params;
 use muster_task::{TaskId, TaskSet};
 
 use crate::driver::Driver;
 use crate::error::Fault;
-use crate::load::restore;
 use crate::request::Answer;
-use crate::rows::{self, integer, natural};
+use crate::rerun::Rerun;
+use crate::rows::{integer, natural};
 
 /// Tasks per transaction, which takes some milliseconds.
 const PIECE: usize = 5000;
@@ -24,10 +24,16 @@ pub(crate) enum BulkAction {
     Cancel {
         reason: String,
     },
-    /// Tasks that did not succeed, and the failed items of arrays.
-    Rerun,
+    Rerun(Box<Rerun>),
     /// Deletes tasks that have ended; others are deleted as soon as they end.
     Forget,
+}
+
+/// The result of an action.
+pub(crate) struct Changed {
+    pub(crate) ids: TaskSet,
+    /// Why a rerun has left out other tasks.
+    pub(crate) refused: Vec<String>,
 }
 
 pub(crate) struct PendingChange {
@@ -36,12 +42,17 @@ pub(crate) struct PendingChange {
     rest: VecDeque<Range>,
     /// Tasks that were affected.
     done: TaskSet,
-    answer: Answer<TaskSet>,
+    answer: Answer<Changed>,
 }
 
 impl PendingChange {
-    pub(crate) fn new(order: BulkAction, ids: &TaskSet, answer: Answer<TaskSet>) -> Self {
-        Self { order, rest: ids.ranges().iter().cloned().collect(), done: TaskSet::default(), answer }
+    pub(crate) fn new(order: BulkAction, ids: &TaskSet, answer: Answer<Changed>) -> Self {
+        let rest = match order {
+            // Any later task may have been cancelled because of these.
+            BulkAction::Rerun(_) => ids.iter().next().map(|first| first.0..=u64::MAX).into_iter().collect(),
+            BulkAction::Cancel { .. } | BulkAction::Forget => ids.ranges().iter().cloned().collect(),
+        };
+        Self { order, rest, done: TaskSet::default(), answer }
     }
 
     pub(crate) fn refuse(self, error: QueueError) {
@@ -70,7 +81,8 @@ impl Driver {
                 return Ok(());
             }
             // If the disk failed, report that.
-            self.reply(ordered.answer, Ok(ordered.done));
+            let refused = if let BulkAction::Rerun(rerun) = ordered.order { rerun.refused } else { Vec::new() };
+            self.reply(ordered.answer, Ok(Changed { ids: ordered.done, refused }));
             result?;
         }
         Ok(())
@@ -81,9 +93,20 @@ impl Driver {
         while *left > 0
             && let Some(range) = ordered.rest.pop_front()
         {
-            let piece = match &ordered.order {
+            let piece = match &mut ordered.order {
                 BulkAction::Cancel { reason } => self.cancel(&range, reason, &mut done, *left),
-                BulkAction::Rerun => self.rerun(now, &range, &mut done, *left)?,
+                BulkAction::Rerun(rerun) => {
+                    // Tasks that have ended in this transaction count too.
+                    self.write_changes(now)?;
+                    let candidates = rerun.candidates(&self.connection, *range.start(), *left)?;
+                    let mut last = None;
+                    for candidate in &candidates {
+                        let id = TaskId(natural(candidate.get(0)?));
+                        done.extend(self.rerun_task(now, rerun, candidate)?.then_some(id));
+                        last = Some(id.0);
+                    }
+                    Piece { tasks: candidates.len(), until: last.filter(|_| candidates.len() == *left) }
+                }
                 BulkAction::Forget => self.forget(&range, *left)?,
             };
             // A set may have many ranges without any tasks.
@@ -107,20 +130,6 @@ impl Driver {
         Piece { tasks: limit, until: Some(start - 1) }
     }
 
-    fn rerun(&mut self, now: Now, range: &Range, done: &mut Vec<TaskId>, limit: usize) -> Result<Piece, Fault> {
-        let found = unsuccessful(&self.connection, range, limit)?;
-        for id in &found {
-            if rows::reopen(&self.connection, *id, now.wall_ms)? {
-                self.specs.drop(*id);
-                restore(&self.connection, now, &mut self.queue, *id)?;
-                self.write_changes(now)?;
-                done.push(*id);
-            }
-        }
-        let until = found.last().filter(|_| found.len() == limit).map(|id| id.0);
-        Ok(Piece { tasks: found.len(), until })
-    }
-
     fn forget(&mut self, range: &Range, limit: usize) -> Result<Piece, Fault> {
         let (start, end) = (integer(*range.start()), integer(*range.end()));
         let sql = "SELECT id FROM task WHERE id BETWEEN ?1 AND ?2 ORDER BY id LIMIT 1 OFFSET ?3";
@@ -134,11 +143,4 @@ impl Driver {
         self.upkeep_at_ms = 0;
         Ok(Piece { tasks, until: last.map(natural) })
     }
-}
-
-fn unsuccessful(connection: &Connection, range: &Range, limit: usize) -> Result<Vec<TaskId>, Fault> {
-    let sql = "SELECT id FROM task WHERE id BETWEEN ?1 AND ?2 AND state != 'succeeded' AND forget_ms IS DISTINCT FROM 0
-               ORDER BY id LIMIT ?3";
-    let rows = connection.query(sql, params![range.start(), range.end(), limit as u64])?;
-    rows.iter().map(|row| Ok(TaskId(natural(row.get(0)?)))).collect()
 }

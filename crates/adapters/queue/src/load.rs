@@ -2,11 +2,12 @@
 
 use muster_queue::{Now, PastState, Queue, Settings, Stored, StoredItem, Where};
 use muster_sql::{Connection, Row, params};
-use muster_task::{Attach, DependsOn, TaskId, TaskState, WorkerId};
+use muster_task::{Attach, DependsOn, Outcome, TaskId, TaskState, WorkerId};
 
 use crate::error::Fault;
 use crate::facts::{fact, set_fact};
-use crate::rows::{self, Text, natural};
+use crate::groups;
+use crate::rows::{self, Text, integer, natural};
 
 /// How many tasks are read at once, so that a million tasks with their specifications are never in memory together.
 const PAGE: i64 = 200;
@@ -80,36 +81,55 @@ fn load_page(connection: &Connection, now: Now, queue: &mut Queue, after: i64) -
     let sql = format!("SELECT {COLUMNS} FROM task WHERE state IS NULL AND id > ?1 ORDER BY id LIMIT ?2");
     let rows = connection.query(&sql, params![after, PAGE])?;
     for row in &rows {
-        restore_row(connection, now, queue, row)?;
+        restore_row(connection, now, queue, row, Cause::Restart)?;
     }
     Ok(rows.last().map(|row| row.get(0)).transpose()?)
 }
 
-/// Passes one unfinished task to the core.
-pub(crate) fn restore(connection: &Connection, now: Now, queue: &mut Queue, id: TaskId) -> Result<(), Fault> {
-    let row = connection.one(&format!("SELECT {COLUMNS} FROM task WHERE id = ?1"), params![id.0])?;
-    restore_row(connection, now, queue, &row)
+/// Why a stored task is passed to the core.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Restart,
+    Rerun,
 }
 
-fn restore_row(connection: &Connection, now: Now, queue: &mut Queue, row: &Row) -> Result<(), Fault> {
+/// Passes a task to the core that is to run again.
+pub(crate) fn restore(connection: &Connection, now: Now, queue: &mut Queue, id: TaskId) -> Result<(), Fault> {
+    let row = connection.one(&format!("SELECT {COLUMNS} FROM task WHERE id = ?1"), params![id.0])?;
+    restore_row(connection, now, queue, &row, Cause::Rerun)
+}
+
+fn restore_row(connection: &Connection, now: Now, queue: &mut Queue, row: &Row, cause: Cause) -> Result<(), Fault> {
     let (id, has_values, has_items) = (TaskId(natural(row.get(0)?)), row.get::<bool>(5)?, row.get::<bool>(6)?);
     let text = if has_values { Text::read(connection, id)? } else { Text { spec: row.get(4)?, values: None } };
     let (spec, reason) = (text.parse()?, row.get::<Option<String>>(3)?);
     let ending = row.get::<Option<String>>(2)?.map(|ending| rows::state(&ending)).transpose()?;
     let ending: Option<(TaskState, String)> = ending.map(|state| (state, reason.unwrap_or_default()));
-    let mut stored = Stored { ending, ..Stored::new(id, &spec, row.get(1)?) };
+    let mut stored = Stored { ending, is_rerun: cause == Cause::Rerun, ..Stored::new(id, &spec, row.get(1)?) };
     if has_items {
         let sql = "SELECT max(item), count(*) FILTER (WHERE result = 1), count(*) FILTER (WHERE result = 2) FROM item
                    WHERE task = ?1";
         let counts = connection.one(sql, params![id.0])?;
         stored.next = natural(counts.get(0)?) + 1;
         (stored.succeeded, stored.failed) = (natural(counts.get(1)?), natural(counts.get(2)?));
-        let sql =
-            "SELECT item, attempt, failures, worker, due_ms FROM item WHERE task = ?1 AND result IS NULL ORDER BY item";
-        stored.items = connection.query(sql, params![id.0])?.iter().map(stored_item).collect::<Result<_, _>>()?;
+        let sql = "SELECT item, attempt, failures, worker, due_ms, returned, ran_on, outcome FROM item
+                   WHERE task = ?1 AND result IS NULL ORDER BY item";
+        for row in connection.query(sql, params![id.0])? {
+            stored.items.push(stored_item(&row)?);
+            let outcome =
+                row.get::<Option<String>>(7)?.map(|text| serde_json::from_str::<Outcome>(&text)).transpose()?;
+            if outcome.is_some_and(|outcome| outcome.may_be_due_to_worker()) {
+                stored.failed_on.extend(row.get::<Option<String>>(6)?);
+            }
+        }
+    }
+    if stored.succeeded > 0 {
+        for row in connection.query("SELECT DISTINCT ran_on FROM item WHERE task = ?1 AND result = 1", params![id.0])? {
+            stored.succeeded_on.extend(row.get::<Option<String>>(0)?);
+        }
     }
     let mut failure = None;
-    queue.restore(now, &stored, &mut |on| past(connection, on, &mut failure));
+    queue.restore(now, &stored, &mut |on| past(connection, on, integer(id.0), &mut failure));
     failure.map_or(Ok(()), Err)
 }
 
@@ -118,27 +138,30 @@ fn stored_item(row: &Row) -> Result<StoredItem, Fault> {
         Some(worker) => Where::Worker(WorkerId(natural(worker))),
         None => Where::Due { wall_ms: row.get::<Option<i64>>(4)?.unwrap_or(0) },
     };
-    Ok(StoredItem { item: natural(row.get(0)?), attempt: row.get(1)?, failures: row.get(2)?, at })
+    Ok(StoredItem {
+        item: natural(row.get(0)?),
+        attempt: row.get(1)?,
+        failures: row.get(2)?,
+        returned: row.get(5)?,
+        at,
+    })
 }
 
-/// The result of tasks that have ended. The core expects no error here, so it is stored in `failure`.
-pub(crate) fn past(connection: &Connection, on: &DependsOn, failure: &mut Option<Fault>) -> PastState {
-    load_past_state(connection, on).unwrap_or_else(|fault| {
+/// The result of tasks that have ended, for the task with the number `follower`. The core expects no error here, so it is stored
+/// in `failure`.
+pub(crate) fn past(connection: &Connection, on: &DependsOn, follower: i64, failure: &mut Option<Fault>) -> PastState {
+    let state = match on {
+        DependsOn::Task(id) => past_state(connection, *id),
+        DependsOn::Group(name) => groups::past_state(connection, name, follower),
+    };
+    state.unwrap_or_else(|fault| {
         failure.get_or_insert(fault);
         PastState::Unknown
     })
 }
 
-fn load_past_state(connection: &Connection, on: &DependsOn) -> Result<PastState, Fault> {
-    let row = match on {
-        DependsOn::Task(id) => {
-            connection.first("SELECT state IS NULL OR state = 'succeeded' FROM task WHERE id = ?1", params![id.0])?
-        }
-        DependsOn::Group(name) => {
-            let sql = "SELECT min(CASE WHEN state != 'succeeded' THEN 0 ELSE 1 END) FROM task WHERE grp = ?1";
-            connection.first(sql, params![name])?
-        }
-    };
+fn past_state(connection: &Connection, id: TaskId) -> Result<PastState, Fault> {
+    let row = connection.first("SELECT state IS NULL OR state = 'succeeded' FROM task WHERE id = ?1", params![id.0])?;
     let found: Option<bool> = row.map_or(Ok(None), |row| row.get(0))?;
     Ok(match found {
         None => PastState::Unknown,

@@ -26,6 +26,7 @@ impl Driver {
         mut request: Exchange,
         answer: Answer<Reply>,
     ) -> Result<(), Fault> {
+        self.compare_shared_files(worker, &mut request)?;
         match self.parked.remove(&worker) {
             // A later request has overtaken this one. Its results still count.
             Some(parked) if parked.turn > request.turn => {
@@ -109,7 +110,7 @@ impl Driver {
                 reply.tasks.push((id.task, std::sync::Arc::clone(&kept.spec)));
             }
             let value = kept.items.as_ref().and_then(|items| items.value(id.item));
-            reply.runs.push(Run { id, reply: number, value });
+            reply.runs.push(Run { id, reply: number, value, returned: self.queue.returned_before(id) });
         }
         Ok(reply)
     }

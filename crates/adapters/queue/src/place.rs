@@ -14,9 +14,41 @@ pub const QUEUE: Schema = Schema {
     lock: Lock::Queue,
     // `MuTq`.
     application_id: 0x4d75_5471,
-    sqlite: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
-    postgres: &[include_str!("../schema/postgres-1.sql")],
+    sqlite: &[
+        include_str!("../schema/1.sql"),
+        include_str!("../schema/2.sql"),
+        include_str!("../schema/3.sql"),
+        include_str!("../schema/4.sql"),
+    ],
+    postgres: &[include_str!("../schema/postgres-1.sql"), include_str!("../schema/postgres-2.sql")],
     is_migrated_on_request: false,
+    tables: &[
+        Table {
+            name: "task",
+            columns: "id, spec, item_values, total, queue, name, grp, accepted_ms, ending, reason, state, ended_ms, \
+                      succeeded, failed, keep_ms, forget_ms, starts_round, is_followed",
+        },
+        Table {
+            name: "item",
+            columns: "task, item, attempt, failures, worker, due_ms, result, ran_on, outcome, started_ms, duration_us, \
+                      cpu_us, memory_bytes_max, stdout, stderr, stdout_bytes, stderr_bytes, failed_items, returned, details",
+        },
+        Table {
+            name: "earlier_run",
+            columns: "task, item, number, attempt, ran_on, outcome, started_ms, duration_us, cpu_us, memory_bytes_max, \
+                      stdout, stderr, stdout_bytes, stderr_bytes, failed_items, details",
+        },
+        Table { name: "shared_file", columns: "task, is_output, name, item, digest" },
+        WORKER,
+        FACT,
+        REQUEST,
+        SCHEDULE,
+    ],
+};
+
+/// The queue on a server before its second migration, with the file that has the same tables. A backup reads it unchanged.
+pub const UNMIGRATED_QUEUE: Schema = Schema {
+    sqlite: QUEUE.sqlite.split_at(3).0,
     tables: &[
         Table {
             name: "task",
@@ -28,14 +60,20 @@ pub const QUEUE: Schema = Schema {
             columns: "task, item, attempt, failures, worker, due_ms, result, ran_on, outcome, started_ms, duration_us, \
                       cpu_us, memory_bytes_max, stdout, stderr, stdout_bytes, stderr_bytes, failed_items",
         },
-        Table { name: "worker", columns: "id, attach, patience_ms" },
-        Table { name: "fact", columns: "name, value" },
-        Table { name: "request", columns: "key, tasks, forget_ms, digest" },
-        Table {
-            name: "schedule",
-            columns: "name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster",
-        },
+        WORKER,
+        FACT,
+        REQUEST,
+        SCHEDULE,
     ],
+    ..QUEUE
+};
+
+const WORKER: Table = Table { name: "worker", columns: "id, attach, patience_ms" };
+const FACT: Table = Table { name: "fact", columns: "name, value" };
+const REQUEST: Table = Table { name: "request", columns: "key, tasks, forget_ms, digest" };
+const SCHEDULE: Table = Table {
+    name: "schedule",
+    columns: "name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster",
 };
 
 /// Output has a lock of its own, so that uploads do not wait for the queue. Its table is created with those of the queue.

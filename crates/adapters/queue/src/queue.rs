@@ -10,22 +10,25 @@ use muster_queue::{Forecast, Load, Now, Queue, Settings};
 use muster_queue_port::QueueError;
 use muster_sql::Connection;
 use muster_task::{
-    Attach, ItemCounts, OutputChunk, Progress, QueueStats, RunId, RunView, Stream, TaskId, TaskSet, TaskState,
-    TaskView, WorkerId,
+    Attach, ItemCounts, ItemPage, OutputChunk, Progress, QueueStats, RerunRequest, RerunResult, RunId, RunView, Stream,
+    TaskId, TaskSet, TaskState, TaskView, WorkerId,
 };
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::bulk::BulkAction;
+use crate::bulk::{BulkAction, Changed};
 use crate::driver::{Clock, Config, Driver};
 use crate::error::Fault;
+use crate::items::{self, ItemFilter};
 use crate::metrics::{Figures, QueueMetrics};
 use crate::outputs::Outputs;
 use crate::place::Place;
 use crate::read::{self, Filter};
 use crate::request::{Answer, Query, Request, Submission, Update};
 use crate::request_handlers::live;
+use crate::rerun::{self, Rerun, RerunError};
+use crate::rows::Text;
 use crate::schedules::{self, ScheduleEntry};
 
 /// Most requests that wait for the thread; further callers wait until there is room.
@@ -100,12 +103,35 @@ impl TaskQueue {
 
     /// Returns the tasks that had not ended. Running ones end soon after.
     pub async fn cancel(&self, ids: TaskSet, reason: String) -> Result<TaskSet, QueueError> {
-        self.update(|answer| Update::BulkAction { order: BulkAction::Cancel { reason }, ids, answer }).await
+        let order = BulkAction::Cancel { reason };
+        Ok(self.update(|answer| Update::BulkAction { order, ids, answer }).await?.ids)
     }
 
-    /// Runs tasks that ended without success again under the same number; for arrays, only the failed items.
-    pub async fn rerun(&self, ids: TaskSet) -> Result<TaskSet, QueueError> {
-        self.update(|answer| Update::BulkAction { order: BulkAction::Rerun, ids, answer }).await
+    /// Runs tasks that have ended again under the same number, or submits a copy. `key` is the idempotency key of a copy.
+    pub async fn rerun(&self, request: RerunRequest, key: Option<String>) -> Result<RerunResult, QueueError> {
+        let refused = |error: RerunError| QueueError::Refused(error.into());
+        let mut chosen = None;
+        if request.copy || request.items.is_some() {
+            let id = request.ids.single().ok_or_else(|| refused(RerunError::SeveralTasks))?;
+            let found = self.list(Filter { ids: Some(request.ids.clone()), ..Filter::default() }, 1).await?;
+            found.first().ok_or_else(|| QueueError::NotFound { id: id.to_string() })?;
+            let spec = self.read(move |connection| Ok(Text::read(connection, id)?.parse()?)).await?;
+            chosen = request
+                .items
+                .as_ref()
+                .map(|numbers| rerun::indexes(id, &spec, numbers))
+                .transpose()
+                .map_err(refused)?;
+            if request.copy {
+                let batch = Submission::new(vec![rerun::copy(spec, &request, chosen)], key).map_err(Fault::from)?;
+                return Ok(RerunResult { ids: self.submit(batch).await?, refused: Vec::new() });
+            }
+        }
+        let ids = request.ids.clone();
+        let order = BulkAction::Rerun(Box::new(Rerun::new(request, chosen)));
+        let Changed { ids, refused } = self.update(|answer| Update::BulkAction { order, ids, answer }).await?;
+        self.shared.submitted.send_replace(());
+        Ok(RerunResult { ids, refused })
     }
 
     /// Deletes tasks that have ended. They are no longer listed when this returns.
@@ -251,6 +277,15 @@ impl TaskQueue {
     /// Started items, beginning with `from`.
     pub async fn runs(&self, task: TaskId, from: u64, limit: usize) -> Result<Vec<RunView>, QueueError> {
         self.read(move |connection| read::runs(connection, task, from, limit)).await
+    }
+
+    /// Up to twenty attempts of an item before its last run, starting with the attempt `from`.
+    pub async fn earlier_runs(&self, task: TaskId, item: u64, from: u32) -> Result<Vec<RunView>, QueueError> {
+        self.read(move |connection| read::earlier_runs(connection, task, item, from)).await
+    }
+
+    pub async fn items(&self, task: TaskId, filter: ItemFilter) -> Result<ItemPage, QueueError> {
+        self.read(move |connection| items::page(connection, task, filter)).await
     }
 
     /// Uploaded output of a run that exceeds its result; `None` if there is none.

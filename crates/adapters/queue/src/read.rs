@@ -6,8 +6,8 @@ use std::sync::Arc;
 use muster_queue::Wait;
 use muster_sql::{Connection, Row, params};
 use muster_task::{
-    Dependency, DependsOn, ItemCounts, Output, Progress, QueueName, RunId, RunView, TaskId, TaskSet, TaskSpec,
-    TaskState, TaskView,
+    Dependency, DependsOn, ItemCounts, Output, Progress, QueueName, RunDetails, RunId, RunView, TaskId, TaskSet,
+    TaskSpec, TaskState, TaskView,
 };
 use muster_types::Timestamp;
 
@@ -33,6 +33,10 @@ pub struct Filter {
 
 /// Most ranges of numbers in one query.
 const RANGES_MAX: usize = 500;
+/// What `run` reads, before the number of the attempt and whether it is over.
+const RUN_COLUMNS: &str =
+    "item, attempt, outcome, ran_on, started_ms, duration_us, cpu_us, memory_bytes_max, stdout, stderr,
+                           stdout_bytes, stderr_bytes, failed_items, details";
 
 pub(crate) fn list(connection: &Connection, filter: &Filter, limit: usize) -> Result<Vec<TaskView>, Fault> {
     let position = if connection.is_shared() { "strpos" } else { "instr" };
@@ -95,7 +99,10 @@ pub(crate) fn progress(connection: &Connection, ids: &TaskSet) -> Result<Progres
 }
 
 fn view(row: &Row) -> Result<TaskView, Fault> {
-    let spec: TaskSpec = serde_json::from_str(row.text(1)?)?;
+    let mut spec: TaskSpec = serde_json::from_str(row.text(1)?)?;
+    for file in &mut spec.files {
+        file.content = None;
+    }
     let counts = ItemCounts {
         total: natural(row.get(6)?),
         running: 0,
@@ -111,6 +118,8 @@ fn view(row: &Row) -> Result<TaskView, Fault> {
         started_at: None,
         ended_at: row.get::<Option<i64>>(5)?.map(timestamp),
         outcome: None,
+        error: None,
+        notes: Vec::new(),
         attempts: 0,
         worker: None,
         items: is_array.then_some(counts),
@@ -122,13 +131,14 @@ fn view(row: &Row) -> Result<TaskView, Fault> {
 /// Adds the run that represents the task: its only run, or for an array the first that failed.
 fn add_run(connection: &Connection, view: &mut TaskView) -> Result<(), Fault> {
     let failed = view.items.map(|items| items.failed);
-    let sql = match failed {
-        None | Some(0) => "SELECT attempt, outcome, started_ms, ran_on FROM item WHERE task = ?1 AND item = 0",
-        Some(_) => {
-            "SELECT attempt, outcome, started_ms, ran_on FROM item WHERE task = ?1 AND result = 2 ORDER BY item LIMIT 1"
-        }
-    };
-    let Some(row) = connection.first(sql, params![view.id.0])? else { return Ok(()) };
+    let condition = if failed.is_some_and(|failed| failed > 0) { "result = 2" } else { "item = 0" };
+    let sql = format!(
+        "SELECT attempt - returned, outcome, started_ms, ran_on, details FROM item WHERE task = ?1 AND {condition}
+         ORDER BY item LIMIT 1"
+    );
+    let Some(row) = connection.first(&sql, params![view.id.0])? else { return Ok(()) };
+    let details = details(&row, 4)?;
+    view.notes = details.notes;
     view.attempts = row.get(0)?;
     view.started_at = row.get::<Option<i64>>(2)?.map(timestamp);
     if failed.is_some_and(|failed| failed > 0) {
@@ -139,6 +149,7 @@ fn add_run(connection: &Connection, view: &mut TaskView) -> Result<(), Fault> {
     if failed != Some(0) {
         view.outcome = row.get::<Option<String>>(1)?.map(|outcome| serde_json::from_str(&outcome)).transpose()?;
         view.worker = row.get(3)?;
+        view.error = details.error;
     }
     Ok(())
 }
@@ -188,9 +199,25 @@ pub(crate) fn failed_runs(
 
 /// Runs of a task, starting with item `from`.
 pub(crate) fn runs(connection: &Connection, task: TaskId, from: u64, limit: usize) -> Result<Vec<RunView>, Fault> {
-    let sql = "SELECT item, attempt, outcome, ran_on, started_ms, duration_us, cpu_us, memory_bytes_max, stdout, stderr,
-         stdout_bytes, stderr_bytes, failed_items, result FROM item WHERE task = ?1 AND item >= ?2 ORDER BY item LIMIT ?3";
-    connection.query(sql, params![task.0, from, limit as u64])?.iter().map(|row| run(task, row)).collect()
+    let sql = format!(
+        "SELECT {RUN_COLUMNS}, attempt - returned, result IS NOT NULL FROM item WHERE task = ?1 AND item >= ?2 AND attempt > 0
+         ORDER BY item LIMIT ?3"
+    );
+    connection.query(&sql, params![task.0, from, limit as u64])?.iter().map(|row| run(task, row)).collect()
+}
+
+/// The attempts of an item before its last run, starting with the attempt `from`.
+pub(crate) fn earlier_runs(connection: &Connection, task: TaskId, item: u64, from: u32) -> Result<Vec<RunView>, Fault> {
+    let sql = format!(
+        "SELECT {RUN_COLUMNS}, number, number > 0 FROM earlier_run WHERE task = ?1 AND item = ?2 AND number >= ?3
+         ORDER BY number LIMIT 20"
+    );
+    connection.query(&sql, params![task.0, integer(item), from])?.iter().map(|row| run(task, row)).collect()
+}
+
+pub(crate) fn details(row: &Row, column: usize) -> Result<RunDetails, Fault> {
+    let text: Option<String> = row.get(column)?;
+    Ok(text.map(|text| serde_json::from_str(&text)).transpose()?.unwrap_or_default())
 }
 
 fn run(task: TaskId, row: &Row) -> Result<RunView, Fault> {
@@ -204,7 +231,9 @@ fn run(task: TaskId, row: &Row) -> Result<RunView, Fault> {
     Ok(RunView {
         run: RunId { task, item: number(0)?, attempt: row.get(1)? },
         outcome: outcome.map(|outcome| serde_json::from_str(&outcome)).transpose()?,
-        is_over: row.get::<Option<i64>>(13)?.is_some(),
+        attempt: row.get(14)?,
+        details: details(row, 13)?,
+        is_over: row.get(15)?,
         worker: row.get::<Option<String>>(3)?.unwrap_or_default(),
         started_at: timestamp(row.get::<Option<i64>>(4)?.unwrap_or(0)),
         duration_us: number(5)?,
@@ -229,6 +258,6 @@ fn cut(output: &mut Output, total: u64) -> bool {
     is_cut
 }
 
-fn timestamp(ms: i64) -> Timestamp {
+pub(crate) fn timestamp(ms: i64) -> Timestamp {
     Timestamp::from_millisecond(ms).unwrap_or(Timestamp::UNIX_EPOCH)
 }

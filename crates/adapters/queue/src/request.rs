@@ -6,7 +6,7 @@ use muster_task::{Attach, Attached, Exchange, Reply, TaskSet, TaskSpec, WorkerId
 use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
-use crate::bulk::BulkAction;
+use crate::bulk::{BulkAction, Changed};
 use crate::driver::Driver;
 use crate::rows::Text;
 
@@ -39,7 +39,7 @@ pub(crate) enum Update {
     BulkAction {
         order: BulkAction,
         ids: TaskSet,
-        answer: Answer<TaskSet>,
+        answer: Answer<Changed>,
     },
     Schedule {
         entry: Box<crate::ScheduleEntry>,
@@ -93,6 +93,15 @@ impl Submission {
         });
         Ok(Self { tasks, key })
     }
+
+    /// Recognises a repetition by the text of the request, for tasks whose times count from the moment of each request.
+    #[must_use]
+    pub fn identified_by(mut self, request: &[u8]) -> Self {
+        if let Some(key) = &mut self.key {
+            key.digest = Sha256::digest(request).to_vec();
+        }
+        self
+    }
 }
 
 /// One of several tasks was rejected, so none was accepted.
@@ -122,7 +131,8 @@ impl Update {
     pub(crate) fn refuse(self, error: QueueError) {
         // The caller may have gone.
         match self {
-            Self::Submit { answer, .. } | Self::BulkAction { answer, .. } => drop(answer.send(Err(error))),
+            Self::Submit { answer, .. } => drop(answer.send(Err(error))),
+            Self::BulkAction { answer, .. } => drop(answer.send(Err(error))),
             Self::Attach { answer, .. } => drop(answer.send(Err(error))),
             Self::Exchange { answer, .. } => drop(answer.send(Err(error))),
             Self::Schedule { answer, .. } => drop(answer.send(Err(error))),

@@ -9,6 +9,7 @@ use muster_task::{Attached, DependsOn, TaskId, TaskSet};
 use crate::bulk::PendingChange;
 use crate::driver::Driver;
 use crate::error::Fault;
+use crate::groups;
 use crate::load::past;
 use crate::request::{KeyReused, Live, Refused, Submission, Update};
 use crate::rows::{self, integer};
@@ -54,28 +55,36 @@ impl Driver {
         }
         let mut fault = None;
         let count = batch.tasks.len();
-        let mut groups = BTreeSet::new();
+        let mut own_groups = BTreeSet::new();
         for (index, (spec, _)) in batch.tasks.iter().enumerate() {
             let mut past = |on: &DependsOn| match on {
                 // Tasks that are submitted together may depend on each other by group.
-                DependsOn::Group(name) if groups.contains(name) => PastState::Succeeded,
-                on => past(&self.connection, on, &mut fault),
+                DependsOn::Group(name) if own_groups.contains(name) => PastState::Succeeded,
+                on => past(&self.connection, on, i64::MAX, &mut fault),
             };
             if let Err(source) = self.queue.admit(spec, count, &mut past) {
                 let refused = Refused { number: index + 1, count, source };
                 return fault.map_or_else(|| Ok(Err(QueueError::Refused(refused.into()))), Err);
             }
-            groups.extend(spec.group.clone());
+            own_groups.extend(spec.group.clone());
         }
         let mut ids = Vec::with_capacity(count);
         for (spec, text) in batch.tasks {
-            let accepted = self.queue.submit(now, &spec, &mut |on| past(&self.connection, on, &mut fault));
+            let starts_round = match spec.group.as_deref().filter(|name| !self.queue.is_group_live(name)) {
+                Some(name) => groups::is_followed(&self.connection, name)?,
+                None => false,
+            };
+            let accepted = self.queue.submit(now, &spec, &mut |on| past(&self.connection, on, i64::MAX, &mut fault));
             let accepted = match accepted {
                 Ok(accepted) => accepted,
                 Err(refusal) => return Err(fault.unwrap_or(Fault::Admitted(refusal))),
             };
             if accepted.is_new {
                 rows::insert_task(&self.connection, &accepted, &spec, &text)?;
+                if starts_round {
+                    groups::start_round(&self.connection, accepted.id)?;
+                }
+                groups::follow(&self.connection, &spec)?;
                 self.specs.offer(accepted.id, spec);
             }
             ids.push(accepted.id);

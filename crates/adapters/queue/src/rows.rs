@@ -2,7 +2,7 @@
 
 use muster_queue::{Accepted, Change};
 use muster_sql::{Connection, params};
-use muster_task::{Attach, Ended, Items, Output, TaskId, TaskSet, TaskSpec, TaskState, WorkerId};
+use muster_task::{Attach, Ended, Items, Output, RunId, TaskId, TaskSet, TaskSpec, TaskState, WorkerId};
 
 use crate::error::Fault;
 use crate::facts::set_fact;
@@ -11,8 +11,8 @@ use crate::request::Key;
 /// How long results are kept by default.
 pub(crate) const KEEP_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
-const SUCCEEDED: i64 = 1;
-const FAILED: i64 = 2;
+pub(crate) const SUCCEEDED: i64 = 1;
+pub(crate) const FAILED: i64 = 2;
 const NEITHER: i64 = 3;
 
 /// A task in the form in which it is stored.
@@ -79,11 +79,14 @@ pub(crate) fn insert_task(
 pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: &Change) -> Result<(), Fault> {
     match change {
         Change::Begun { run, worker, failures } => {
+            if run.attempt > 1 {
+                keep_earlier_run(connection, *run)?;
+            }
             let sql = "INSERT INTO item (task, item, attempt, failures, worker, ran_on, started_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
                  ON CONFLICT (task, item) DO UPDATE SET
                  attempt = excluded.attempt, failures = excluded.failures, worker = excluded.worker,
                  ran_on = excluded.ran_on, started_ms = excluded.started_ms, due_ms = NULL, result = NULL,
-                 outcome = NULL, stdout = NULL, stderr = NULL, stdout_bytes = NULL, stderr_bytes = NULL";
+                 outcome = NULL, stdout = NULL, stderr = NULL, stdout_bytes = NULL, stderr_bytes = NULL, details = NULL";
             let key @ (task, item) = (run.task.0, run.item);
             connection.write_row(
                 sql,
@@ -121,6 +124,16 @@ pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: 
     Ok(())
 }
 
+/// A run that never started has the number of the attempt before it, which is there already.
+fn keep_earlier_run(connection: &Connection, next: RunId) -> Result<(), Fault> {
+    let sql = "INSERT INTO earlier_run (task, item, number, attempt, ran_on, outcome, started_ms, duration_us, cpu_us,
+               memory_bytes_max, stdout, stderr, stdout_bytes, stderr_bytes, failed_items, details)
+               SELECT task, item, attempt - returned, attempt, ran_on, outcome, started_ms, duration_us, cpu_us,
+               memory_bytes_max, stdout, stderr, stdout_bytes, stderr_bytes, failed_items, details FROM item
+               WHERE task = ?1 AND item = ?2 AND attempt > returned AND outcome IS NOT NULL ON CONFLICT DO NOTHING";
+    Ok(connection.execute(sql, params![next.task.0, next.item])?)
+}
+
 fn end_run(
     connection: &Connection,
     ended: &Ended,
@@ -130,10 +143,12 @@ fn end_run(
     let sql =
         "UPDATE item SET worker = NULL, result = ?3, due_ms = ?4, failures = coalesce(?5, failures), outcome = ?6,
          started_ms = ?7, duration_us = ?8, cpu_us = ?9, memory_bytes_max = ?10, stdout = ?11, stderr = ?12,
-         stdout_bytes = ?13, stderr_bytes = ?14, failed_items = ?15 WHERE task = ?1 AND item = ?2";
+         stdout_bytes = ?13, stderr_bytes = ?14, failed_items = ?15, details = ?16,
+         returned = returned + ?17 WHERE task = ?1 AND item = ?2";
     let bytes = |output: &Output| (!output.is_empty()).then(|| output.0.clone());
     let failed_items =
         (!ended.failed_items.is_empty()).then(|| serde_json::to_string(&ended.failed_items)).transpose()?;
+    let details = (!ended.details.is_empty()).then(|| serde_json::to_string(&ended.details)).transpose()?;
     connection.write_row(
         sql,
         (ended.run.task.0, ended.run.item),
@@ -153,6 +168,8 @@ fn end_run(
             integer(ended.stdout_bytes),
             integer(ended.stderr_bytes),
             failed_items,
+            details,
+            i64::from(!ended.has_started()),
         ],
     )?;
     Ok(())
@@ -184,20 +201,6 @@ pub(crate) fn find_request(connection: &Connection, key: &Key) -> Result<Option<
     Ok(Some((row.text(0)?.parse().unwrap_or_default(), is_same)))
 }
 
-/// Makes the unsuccessful items of an ended task wait again. Returns whether the task exists.
-pub(crate) fn reopen(connection: &Connection, id: TaskId, now_ms: i64) -> Result<bool, Fault> {
-    let sql = "SELECT spec FROM task WHERE id = ?1 AND state != 'succeeded'";
-    let Some(row) = connection.first(sql, params![id.0])? else { return Ok(false) };
-    // Its deadline would end it again immediately.
-    let spec = TaskSpec { deadline: None, ..serde_json::from_str(row.text(0)?)? };
-    let sql = "UPDATE task SET state = NULL, ending = NULL, reason = NULL, ended_ms = NULL, forget_ms = NULL, spec = ?2
-               WHERE id = ?1";
-    connection.execute(sql, params![id.0, serde_json::to_string(&spec)?])?;
-    let sql = "UPDATE item SET result = NULL, worker = NULL, due_ms = ?2, failures = 0 WHERE task = ?1 AND result != 1";
-    connection.execute(sql, params![id.0, now_ms])?;
-    Ok(true)
-}
-
 /// Removes a limited amount of expired data. Returns true if there is more.
 pub(crate) fn forget(connection: &Connection, now_ms: i64) -> Result<(Vec<TaskId>, bool), Fault> {
     const TASKS: usize = 2000;
@@ -219,6 +222,8 @@ pub(crate) fn forget(connection: &Connection, now_ms: i64) -> Result<(Vec<TaskId
                 return Ok((forgotten, true));
             }
         }
+        connection.execute("DELETE FROM earlier_run WHERE task = ?1", params![id])?;
+        connection.execute("DELETE FROM shared_file WHERE task = ?1", params![id])?;
         connection.execute("DELETE FROM task WHERE id = ?1", params![id])?;
         forgotten.push(TaskId(natural(id)));
     }

@@ -159,7 +159,10 @@ impl Schedules {
         if let Some(cluster) = self.cluster_of(&entry.name).filter(|_| entry.cluster.is_none()) {
             return Ok(Err(QueueError::Refused(OfCluster(cluster).into())));
         }
-        let checked = entry.schedule.task.check().map_err(Into::into).and_then(|()| parse(&entry));
+        // One schedule of a stored cluster file must not keep the others from being set.
+        let task = &entry.schedule.task;
+        let checked = task.check().and_then(|()| if entry.cluster.is_none() { task.check_items() } else { Ok(()) });
+        let checked = checked.map_err(Into::into).and_then(|()| parse(&entry));
         let schedule = match checked {
             Ok(schedule) => schedule,
             Err(error) => return Ok(Err(QueueError::Refused(error))),

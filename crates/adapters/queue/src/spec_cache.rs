@@ -35,9 +35,9 @@ impl Specs {
         kept
     }
 
-    /// Caches a newly accepted task, since it may be assigned immediately, unless many were accepted.
+    /// Caches a newly accepted task, since it may be assigned immediately, unless many were accepted or it has files.
     pub(crate) fn offer(&mut self, id: TaskId, spec: TaskSpec) {
-        if self.kept.len() < KEPT_MAX {
+        if self.kept.len() < KEPT_MAX && spec.files.is_empty() {
             self.put(id, spec);
         }
     }

@@ -8,15 +8,15 @@ use std::time::Duration;
 use muster_queue::{Now, Settings};
 use muster_queue_port::{Frontend, QueueError, WorkSource as _};
 use muster_task::{
-    Attach, Ended, Exchange, Items, Outcome, Output, OutputChunk, Reply, Resources, RunId, Stream, TaskId, TaskSet,
-    TaskSpec, TaskState, WorkerId,
+    Attach, Ended, Exchange, Items, Outcome, Output, OutputChunk, Reply, RerunRequest, Resources, RunId, SharedFile,
+    Stream, TaskId, TaskSet, TaskSpec, TaskState, WorkerId,
 };
 use muster_testkit::Postgres;
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use crate::{Filter, Place, ScheduleEntry, Submission, TaskQueue};
+use crate::{Filter, ItemFilter, Place, ScheduleEntry, Submission, TaskQueue};
 
 const START_MS: i64 = 1_700_000_000_000;
 
@@ -65,6 +65,11 @@ on_postgres! {
     workers_that_claim_any_number_of_cpus_do_not_stop_the_queue,
     a_request_without_tasks_can_be_repeated_with_its_key,
     no_input_makes_the_database_fail,
+    a_rerun_revives_later_steps_and_refuses_what_cannot_run,
+    a_rerun_takes_chosen_items_and_changes_and_keeps_earlier_attempts,
+    items_must_agree_on_their_shared_files,
+    a_failure_counts_only_for_its_round_of_a_group,
+    a_queue_from_before_the_last_migration_is_listed_and_rerun,
 }
 
 struct Bench {
@@ -125,6 +130,34 @@ impl Bench {
         let reply = self.queue().exchange(worker, &request).await?;
         self.seen = self.seen.max(reply.number);
         Ok(reply)
+    }
+
+    /// Runs all that can run, with these exit codes.
+    async fn work(&mut self, worker: WorkerId, code: impl Fn(RunId) -> i32) {
+        let mut results = Vec::new();
+        loop {
+            let runs = self.exchange(worker, results).await.unwrap().runs;
+            if runs.is_empty() {
+                return;
+            }
+            results = runs.iter().map(|run| ended(run.id, code(run.id), "")).collect();
+        }
+    }
+
+    /// The queued tasks, followed by the refusals.
+    async fn rerun(&self, ids: &str, change: impl FnOnce(&mut RerunRequest)) -> String {
+        let mut request = RerunRequest::new(ids.parse().unwrap());
+        change(&mut request);
+        let result = self.queue().rerun(request, None).await.unwrap();
+        format!("{}{}", result.ids, result.refused.concat())
+    }
+
+    /// The value, state and attempts of each item.
+    async fn table(&self, id: u64) -> String {
+        let filter = ItemFilter { from: 0, limit: 100, is_failed_only: false };
+        let items = self.queue().items(TaskId(id), filter).await.unwrap().items.into_iter();
+        let rows = items.map(|item| format!("{} {} {}", item.value.unwrap(), item.state.as_str(), item.attempts));
+        rows.collect::<Vec<_>>().join(", ")
     }
 
     async fn view(&self, id: u64) -> muster_task::TaskView {
@@ -238,7 +271,6 @@ async fn nothing_is_given_to_a_worker_that_went_away_while_it_waited() {
 #[tokio::test]
 async fn several_tasks_are_accepted_together_or_not_at_all() {
     let bench = Bench::new();
-    let after = |text: &str| TaskSpec { after: vec![text.parse().unwrap()], ..spec("true") };
     let refused = bench.queue().submit(Submission::new(vec![spec("true"), after("77")], None).unwrap()).await;
     let message = muster_stdx::chain(&refused.unwrap_err());
     assert!(message.contains("task 2 of 2 was rejected") && message.contains("77"), "{message}");
@@ -254,18 +286,18 @@ async fn several_tasks_are_accepted_together_or_not_at_all() {
 #[tokio::test]
 async fn failed_tasks_are_run_again_with_what_succeeded_kept() {
     let mut bench = Bench::new();
-    let items = Some(Items::Range { first: 1, last: 2, step: 1 });
+    let items = Some(Items::range(1, 2, 1));
     let ids = bench.submit(vec![TaskSpec { items, ..spec("x {{.}}") }]).await;
     let worker = bench.worker().await;
     let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
     bench.exchange(worker, vec![ended(runs[0].id, 0, ""), ended(runs[1].id, 1, "")]).await.unwrap();
     assert_eq!(bench.view(1).await.state, TaskState::Failed);
-    assert_eq!(bench.queue().rerun(ids.clone()).await.unwrap(), ids);
+    assert_eq!(bench.rerun("1", |_| ()).await, ids.to_string());
     let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
     assert_eq!(runs.iter().map(|run| run.id).collect::<Vec<_>>(), [RunId { task: TaskId(1), item: 1, attempt: 2 }]);
     bench.exchange(worker, vec![ended(runs[0].id, 0, "")]).await.unwrap();
     assert_eq!(bench.view(1).await.state, TaskState::Succeeded);
-    assert!(bench.queue().rerun(ids).await.unwrap().is_empty());
+    assert_eq!(bench.rerun("1", |_| ()).await, "");
 }
 
 #[tokio::test]
@@ -509,6 +541,127 @@ async fn no_input_makes_the_database_fail() {
     assert_eq!((view.state, view.worker), (TaskState::Succeeded, Some(format!("{name}\0"))));
     let beyond = Filter { ids: Some([TaskId(u64::MAX - 1)].into_iter().collect()), ..Filter::default() };
     assert!(bench.queue().list(beyond, 9).await.unwrap().is_empty());
+}
+
+fn after(dependencies: &str) -> TaskSpec {
+    TaskSpec { after: dependencies.split(' ').map(|text| text.parse().unwrap()).collect(), ..spec("true") }
+}
+
+fn list(values: &str) -> TaskSpec {
+    TaskSpec { items: Some(Items::Values(values.split(' ').map(str::to_owned).collect())), ..spec("x {{.}}") }
+}
+
+#[tokio::test]
+async fn a_rerun_revives_later_steps_and_refuses_what_cannot_run() {
+    let mut bench = Bench::new();
+    let unique = TaskSpec { unique: Some("key".into()), ..spec("true") };
+    for task in [spec("true"), unique.clone(), after("1"), after("3"), after("1 2"), after("1")] {
+        bench.submit(vec![task]).await;
+    }
+    bench.queue().cancel("6".parse().unwrap(), "not wanted".into()).await.unwrap();
+    let worker = bench.worker().await;
+    bench.work(worker, |_| 1).await;
+    assert!(bench.rerun("3", |_| ()).await.starts_with("task 3 cannot run again: it runs after 1, which did not"));
+    assert_eq!(bench.rerun("1", |_| ()).await, "1,3-4");
+    bench.submit(vec![unique]).await;
+    assert!(bench.rerun("2", |_| ()).await.contains("task 7 has the same unique key"));
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.rerun("2", |_| ()).await, "2,5");
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.queue().progress("1-7".parse().unwrap()).await.unwrap().unsuccessful, 1);
+    assert_eq!(bench.view(6).await.reason.unwrap(), "not wanted");
+}
+
+#[tokio::test]
+async fn a_rerun_takes_chosen_items_and_changes_and_keeps_earlier_attempts() {
+    let mut bench = Bench::new();
+    bench.submit(vec![TaskSpec { max_failures: 1.try_into().ok(), ..list("a b c d") }]).await;
+    let worker = bench.worker().await;
+    bench.work(worker, |run| i32::from(run.item == 1)).await;
+    assert_eq!(bench.table(1).await, "a succeeded 1, b failed 1, c cancelled 0, d cancelled 0");
+
+    bench.rerun("1", |request| (request.items, request.timeout_ms) = (Some(vec![2, 4]), Some(9000))).await;
+    let reply = bench.exchange(worker, Vec::new()).await.unwrap();
+    assert_eq!(reply.tasks[0].1.timeout_ms, Some(9000));
+    let returned = Ended::new(reply.runs[0].id, Outcome::Returned, Timestamp::UNIX_EPOCH);
+    let again = bench.exchange(worker, vec![returned, ended(reply.runs[1].id, 0, "")]).await.unwrap().runs.remove(0);
+    assert_eq!((again.id.attempt, again.returned), (3, 1));
+    bench.exchange(worker, vec![ended(again.id, 0, "")]).await.unwrap();
+    assert_eq!(bench.table(1).await, "a succeeded 1, b succeeded 2, c cancelled 0, d succeeded 1");
+    assert_eq!(bench.view(1).await.state, TaskState::Cancelled);
+    let earlier = bench.queue().earlier_runs(TaskId(1), 1, 1).await.unwrap();
+    let earlier: Vec<_> = earlier.into_iter().map(|run| (run.attempt, run.outcome.unwrap())).collect();
+    assert_eq!(earlier, [(1, Outcome::Exited { code: 1 })]);
+
+    bench.rerun("1", |_| ()).await;
+    assert_eq!(bench.rerun("1", |request| (request.copy, request.items) = (true, Some(vec![1, 3]))).await, "2");
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.view(1).await.state, TaskState::Succeeded);
+    bench.rerun("2", |request| request.all = true).await;
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.table(2).await, "a succeeded 2, c succeeded 2");
+}
+
+#[tokio::test]
+async fn items_must_agree_on_their_shared_files() {
+    let mut bench = Bench::new();
+    bench.submit(vec![list("a b c d e")]).await;
+    let worker = bench.worker().await;
+    let with = |run, digest: &str| {
+        let file = SharedFile { name: "s3://b/script".into(), digest: digest.into(), is_output: false };
+        Ended { shared_files: vec![file], ..ended(run, 0, "") }
+    };
+    let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
+    let runs = bench.exchange(worker, vec![with(runs[0].id, "old"), with(runs[1].id, "old")]).await.unwrap().runs;
+    bench.exchange(worker, vec![with(runs[0].id, "old"), with(runs[1].id, "new")]).await.unwrap();
+    assert_eq!(bench.table(1).await, "a succeeded 1, b succeeded 1, c succeeded 1, d failed 1, e cancelled 0");
+    assert!(bench.view(1).await.error.unwrap().starts_with("s3://b/script has changed since item 1 read it"));
+}
+
+#[tokio::test]
+async fn a_failure_counts_only_for_its_round_of_a_group() {
+    let mut bench = Bench::new();
+    let worker = bench.worker().await;
+    for (codes, expected) in
+        [([1, 0], TaskState::Cancelled), ([0, 0], TaskState::Succeeded), ([0, 1], TaskState::Cancelled)]
+    {
+        for code in codes {
+            bench.submit(vec![TaskSpec { group: Some("g".into()), ..spec("true") }]).await;
+            bench.work(worker, |_| code).await;
+        }
+        for follower in bench.submit(vec![after("group:g"); 2]).await.iter() {
+            bench.work(worker, |_| 0).await;
+            assert_eq!(bench.view(follower.0).await.state, expected, "{follower}");
+        }
+    }
+    assert_eq!(bench.rerun("1", |_| ()).await, "1,3-4");
+}
+
+#[tokio::test]
+async fn a_queue_from_before_the_last_migration_is_listed_and_rerun() {
+    let mut bench = Bench::new();
+    bench.submit(vec![list("a b")]).await;
+    bench.submit(vec![after("1")]).await;
+    let worker = bench.worker().await;
+    let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
+    let failed = Ended { stderr: Output("reading\nno such file\n".into()), ..ended(runs[1].id, 1, "") };
+    bench.exchange(worker, vec![ended(runs[0].id, 0, ""), failed]).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let old = muster_sql::Connection::open(&folder.path().join(crate::QUEUE_FILE), &crate::UNMIGRATED_QUEUE).unwrap();
+    let source = bench.place.connect().unwrap();
+    source.begin_snapshot().unwrap();
+    crate::UNMIGRATED_QUEUE.copy(&source, &old).unwrap();
+    source.rollback();
+    bench.place = Place::Folder(folder.path().to_owned());
+    bench.open("boot 1");
+
+    let filter = ItemFilter { from: 0, limit: 9, is_failed_only: true };
+    let item = bench.queue().items(TaskId(1), filter).await.unwrap().items.remove(0);
+    assert_eq!((item.number, item.error.as_deref()), (2, Some("no such file")));
+    assert_eq!(bench.rerun("1", |_| ()).await, "1-2");
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.table(1).await, "a succeeded 1, b succeeded 2");
+    assert_eq!(bench.view(2).await.state, TaskState::Succeeded);
 }
 
 async fn outlast_an_outage() {

@@ -44,6 +44,12 @@ impl CopyPath {
         }
     }
 
+    /// Whether it is a path of this machine such as `web-1:notes`, which was probably meant for nodes.
+    pub(crate) fn resembles_remote(&self) -> bool {
+        let Self::Here(path) = self else { return false };
+        path.to_string_lossy().split('/').next().is_some_and(|first| first.contains([':', '@']))
+    }
+
     pub(crate) fn remote(&self) -> Option<&Remote> {
         if let Self::Remote(remote) = self { Some(remote) } else { None }
     }

@@ -52,7 +52,7 @@ pub struct CopyReport {
     pub changes: Vec<Change>,
     /// Why the copy is not complete.
     pub error: Option<String>,
-    /// The first hundred reasons, of which `error` is the first.
+    /// The reasons, of which `error` is the first. A node that receives files reports a hundred.
     pub failures: Vec<String>,
     pub duration_ms: u64,
 }

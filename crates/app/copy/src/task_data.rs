@@ -7,15 +7,18 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_executor::{DATA_VARIABLE, MOUNT_VARIABLE};
+use muster_executor::{DATA_VARIABLE, StagedFile, Staging};
 use muster_storage::{
-    Access, Connector, ContainerFolder, ErrorKind, InputCache, Keystone, StorageError, StoragePath, store_output,
+    Access, Connector, ContainerFolder, ErrorKind, InputCache, InputTarget, InputUse, Keystone, StorageError,
+    StoragePath, files_below, local, store_output,
 };
-use muster_task::DataFile;
+use muster_task::{DataFile, SharedFile};
 use sha2::{Digest as _, Sha256};
 
 /// The result of a task is worth waiting for its storage.
 const OUTPUT_RETRY_TIME: Duration = Duration::from_mins(10);
+/// How many files of an output are compared with those of other items.
+const COMPARED_FILES_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
@@ -23,15 +26,14 @@ pub enum Direction {
     Store,
 }
 
-/// An output that fails does not stop the others.
+/// An output that fails does not stop the others. Also returns the files on which the items of an array must agree.
 pub async fn run(
     direction: Direction,
     cache_bytes: u64,
     keystone: Keystone,
     context: &Context,
-) -> Result<ExitStatus, Failure> {
-    let files: Vec<(DataFile, Option<DataFile>)> =
-        serde_json::from_str(&variable(DATA_VARIABLE)).map_err(anyhow::Error::from)?;
+) -> Result<(ExitStatus, Vec<SharedFile>), Failure> {
+    let staging: Staging = serde_json::from_str(&variable(DATA_VARIABLE)).map_err(anyhow::Error::from)?;
     let (folder, access, is_fetch) = (&context.paths.cache, Access::of_process(), direction == Direction::Fetch);
     let verb = if is_fetch { "fetch" } else { "store" };
     let mut connector = Connector::new(keystone, folder.clone());
@@ -39,10 +41,11 @@ pub async fn run(
         (connector.patience, connector.expects_servers) = (OUTPUT_RETRY_TIME, true);
     }
     let cache = InputCache { folder: folder.join("inputs"), bytes_max: cache_bytes };
-    let mount = Some(variable(MOUNT_VARIABLE)).filter(|mount| !mount.is_empty() && !is_fetch);
-    let container = mount.map(|mount| ContainerFolder::new(Path::new("."), Path::new(&mount))).transpose()?;
-    let (mut status, mut targets) = (ExitStatus::DONE, HashSet::new());
-    for (file, pattern) in files {
+    let mount = staging.mount.as_ref().filter(|_| !is_fetch);
+    let container = mount.map(|mount| ContainerFolder::new(Path::new("."), Path::new(mount))).transpose()?;
+    let (mut errors, mut shared, mut targets) = (Vec::new(), Vec::new(), HashSet::new());
+    for staged in &staging.files {
+        let file = &staged.file;
         let work = async {
             let (place, path) = (connector.open(&file.url, &access)?, Path::new(&file.path));
             let name = path.file_name().filter(|_| place.location.ends_with_slash).unwrap_or_default();
@@ -52,10 +55,18 @@ pub async fn run(
                 return Err(StorageError::new(ErrorKind::Invalid, "another file of the task has the same target"));
             }
             if is_fetch {
-                return cache.fetch(&place, path).await;
+                let target =
+                    if staging.is_in_shared_folder { InputTarget::Shared(path) } else { InputTarget::Own(path) };
+                let fetched = cache.fetch(&place, target, use_of(staged)).await?;
+                let name = place.location.to_string();
+                shared.extend(fetched.digest.map(|digest| SharedFile { name, digest, is_output: false }));
+                return Ok(fetched.skipped);
             }
             let foreign = container.as_ref().map(|container| container.foreign_links(path)).transpose()?;
-            store(&file, pattern, &foreign.unwrap_or_default(), &place, folder).await
+            let foreign = foreign.unwrap_or_default();
+            let skipped = store(file, staged.pattern.as_ref(), &foreign, &place, folder).await?;
+            shared.extend(stored_among_others(staged, &foreign, &place)?);
+            Ok(skipped)
         };
         match Box::pin(work).await {
             Ok(skipped) => {
@@ -67,15 +78,46 @@ pub async fn run(
             }
             Err(error) => {
                 let hint = if error.hint.is_empty() { String::new() } else { format!("; {}", error.hint) };
-                context.reporter.notice(&format!("cannot {verb} {}: {error}{hint}", file.path));
-                status = ExitStatus::FAILED;
+                errors.push(format!("cannot {verb} {}: {error}{hint}", file.path));
                 if is_fetch {
                     break;
                 }
             }
         }
     }
-    Ok(status)
+    // They come last, since the last line is shown as the cause of the failure.
+    for error in &errors {
+        context.reporter.notice(error);
+    }
+    Ok((if errors.is_empty() { ExitStatus::DONE } else { ExitStatus::FAILED }, shared))
+}
+
+fn use_of(input: &StagedFile) -> InputUse {
+    match input.pattern {
+        None => InputUse::Other,
+        Some(_) if input.is_of_one_item() => InputUse::OneItem,
+        Some(_) => InputUse::AllItems,
+    }
+}
+
+/// The files that an output has put where the other items of its array store theirs. Other clashes are refused at submission.
+fn stored_among_others(
+    output: &StagedFile,
+    omitted: &[String],
+    target: &StoragePath,
+) -> std::io::Result<Vec<SharedFile>> {
+    let (path, is_into) = (Path::new(&output.file.path), target.location.ends_with_slash);
+    if !output.pattern.as_ref().is_some_and(|pattern| pattern.is_shared(is_into)) {
+        return Ok(Vec::new());
+    }
+    let own_name = path.file_name().filter(|_| is_into || path.is_file()).unwrap_or_default();
+    let top = target.location.join(&own_name.to_string_lossy());
+    let files = files_below(path)?.into_iter().filter(|(_, name)| !omitted.contains(name)).take(COMPARED_FILES_MAX);
+    files
+        .map(|(path, name)| {
+            Ok(SharedFile { name: top.join(&name).to_string(), digest: local::md5(&path)?, is_output: true })
+        })
+        .collect()
 }
 
 fn variable(name: &str) -> String {
@@ -85,7 +127,7 @@ fn variable(name: &str) -> String {
 /// Returns what it has skipped. It is an error if that leaves out results which are removed with the task's folder.
 async fn store(
     file: &DataFile,
-    pattern: Option<DataFile>,
+    pattern: Option<&DataFile>,
     omitted: &[String],
     target: &StoragePath,
     cache: &Path,

@@ -147,21 +147,19 @@ fn announce(hello: &Attach, reporter: &dyn Reporter) {
     let containers =
         if hello.containers { "with containers" } else { "without containers: neither Docker nor Podman is running" };
     reporter.notice(&format!("Worker {}: {}, {containers}", hello.name, has.join(", ")));
-    let cgroups = Cgroups::detect("worker").ok().filter(|cgroups| cgroups.can_limit() && cgroups.can_run_systemd());
-    match cgroups {
-        None => reporter.warning(
-            "`--memory` of tasks is not enforced outside containers, since this worker has no cgroup for it; start it \
-             in a log-in of systemd, in a unit with Delegate=yes, or as root",
-        ),
-        Some(cgroups) if !cgroups.can_limit_swap() => {
-            reporter.warning("tasks can exceed their `--memory` by swapping; boot with swapaccount=1");
-        }
-        Some(_) => {}
+    if Cgroups::detect("worker").is_ok_and(|cgroups| cgroups.can_limit() && !cgroups.can_limit_swap()) {
+        reporter.warning("tasks can exceed their `--memory` by swapping; boot with swapaccount=1");
     }
 }
 
 fn report(reporter: &dyn Reporter, notice: &Notice) {
     reporter.notice(&match notice {
+        Notice::NoMemoryLimit => {
+            return reporter.warning(
+                "`--memory` of tasks is not enforced outside containers, since this worker has no cgroup for it; start it \
+                 in a log-in of systemd, in a unit with Delegate=yes, or as root",
+            );
+        }
         Notice::NoQueue { error } => format!("Waiting for the queue: {error}"),
         Notice::Attached { worker, .. } => format!("Ready for tasks, as worker {worker} of the queue"),
         Notice::NotHeard { error } => format!("The queue does not answer; running tasks continue for now: {error}"),

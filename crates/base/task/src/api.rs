@@ -31,6 +31,51 @@ pub struct CancelRequest {
     pub reason: String,
 }
 
+/// The body of `POST /api/v1/tasks/rerun`. It also queues the later tasks that were cancelled because these did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct RerunRequest {
+    pub ids: TaskSet,
+    /// Runs only the items of one array that have these numbers, whatever their results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub items: Option<Vec<i64>>,
+    /// Also runs what has succeeded.
+    #[serde(default)]
+    pub all: bool,
+    /// Submits a copy of one task instead, without its dependencies, delay and deadline.
+    #[serde(default)]
+    pub copy: bool,
+    /// Replaces the CPUs of each run, in thousandths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_milli: Option<u64>,
+    /// Replaces the memory of each run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    /// Replaces the time limit of each run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}
+
+impl RerunRequest {
+    pub fn apply_to(&self, spec: &mut TaskSpec) {
+        spec.needs.cpu_milli = self.cpu_milli.unwrap_or(spec.needs.cpu_milli);
+        spec.needs.memory_bytes = self.memory_bytes.unwrap_or(spec.needs.memory_bytes);
+        spec.timeout_ms = self.timeout_ms.or(spec.timeout_ms);
+    }
+}
+
+/// What a rerun has done.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct RerunResult {
+    /// The tasks that were queued.
+    pub ids: TaskSet,
+    /// Why other tasks cannot run again; at most a hundred reasons.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<String>,
+}
+
 /// The progress of several tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
@@ -103,6 +148,9 @@ pub struct ForecastView {
     pub items: u64,
     /// Items of tasks whose duration is unknown, since none like them has ended; the average of the others is assumed.
     pub unknown: u64,
+    /// Further items that none of the workers can run. The estimate leaves them out.
+    #[serde(default)]
+    pub without_worker: u64,
     /// CPU time that all of them will need; null as long as nothing has ended.
     pub cpu_seconds: Option<f64>,
     /// The CPUs of the workers, or the number given in the request.

@@ -1,6 +1,8 @@
 //! Creates the parts of requests from their required fields. Users of the Rust client cannot write these types as literals.
 
-use crate::{Batch, CancelRequest, Container, Items, ScheduleRequest, TaskSet, TaskSpec};
+use crate::{
+    Batch, CancelRequest, Container, Items, Output, RerunRequest, ScheduleRequest, SentFile, TaskSet, TaskSpec,
+};
 
 impl TaskSpec {
     pub fn new(command: &[&str]) -> Self {
@@ -24,7 +26,7 @@ impl Batch {
 impl Items {
     /// `last` is inclusive.
     pub fn range(first: i64, last: i64, step: u32) -> Self {
-        Self::Range { first, last, step }
+        Self::Range { first, last, step, width: 0 }
     }
 }
 
@@ -37,5 +39,19 @@ impl CancelRequest {
 impl ScheduleRequest {
     pub fn new(cron: impl Into<String>, task: TaskSpec) -> Self {
         Self { cron: cron.into(), overlap: crate::api::skip(), delay_ms: None, deadline_ms: None, task }
+    }
+}
+
+impl RerunRequest {
+    pub fn new(ids: TaskSet) -> Self {
+        Self { ids, items: None, all: false, copy: false, cpu_milli: None, memory_bytes: None, timeout_ms: None }
+    }
+}
+
+impl SentFile {
+    /// A script with `#!` and a compiled program are executable.
+    pub fn new(path: impl Into<String>, content: Vec<u8>) -> Self {
+        let is_executable = content.starts_with(b"#!") || content.starts_with(b"\x7fELF");
+        Self { path: path.into(), content: Some(Output(content)), is_executable }
     }
 }

@@ -1,9 +1,12 @@
-//! Files that are fetched before a task runs, or stored after it.
+//! Files that are sent with a task, fetched before it runs, or stored after it.
 
+use std::collections::HashSet;
 use std::path::{Component, Path};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::Output;
 
 /// A file or folder in a storage system, and its place in the task's folder. In an array, `{{.}}` in both stands for the item.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -15,6 +18,20 @@ pub struct DataFile {
     pub path: String,
 }
 
+/// A file that is a part of its task, so that all runs get the same content.
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct SentFile {
+    /// Relative, and without `..`.
+    pub path: String,
+    /// Required. It is left out where a task is shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Output>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_executable: bool,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum DataError {
@@ -24,21 +41,45 @@ pub enum DataError {
     Url,
     #[error("`{0}` is not a path below the task's folder")]
     Path(String),
+    #[error(
+        "the files that are sent with a task may have 1 MiB in all; give larger ones by a URL such as s3://BUCKET/KEY"
+    )]
+    TooLarge,
+    #[error("the file `{0}` has no `content`")]
+    NoContent(String),
+    #[error("two inputs have the path `{0}`")]
+    Twice(String),
+}
+
+impl SentFile {
+    /// The limit for the paths and contents of all files of a task.
+    pub const BYTES_MAX: usize = 1 << 20;
+
+    pub(crate) fn check_all(files: &[Self], inputs: &[DataFile]) -> Result<(), DataError> {
+        let mut paths: HashSet<_> = inputs.iter().map(|input| Path::new(".").join(&input.path)).collect();
+        let mut bytes = 0;
+        for Self { path, content, .. } in files {
+            check_path(path)?;
+            if !paths.insert(Path::new(".").join(path)) {
+                return Err(DataError::Twice(path.clone()));
+            }
+            bytes += path.len() + content.as_ref().ok_or_else(|| DataError::NoContent(path.clone()))?.0.len();
+        }
+        if bytes > Self::BYTES_MAX { Err(DataError::TooLarge) } else { Ok(()) }
+    }
 }
 
 impl DataFile {
-    /// Parses `URL[:PATH]`. The default path is the last part of the URL.
+    /// Parses `URL[:PATH]`. The default path is the last part of the URL. The colons of a time such as 12:30 belong to the URL,
+    /// and all colons do if the text ends with one.
     pub fn input(text: &str) -> Result<Self, DataError> {
         let host = text.find("://").ok_or(DataError::Url)? + 3;
-        let path = text[host..].find('/').map_or(text.len(), |at| host + at);
-        let (url, path) = match text[path..].rfind(':') {
-            Some(at) => (&text[..path + at], &text[path + at + 1..]),
-            None => (
-                text,
-                text.split('?').next().and_then(|url| url.trim_end_matches('/').rsplit('/').next()).unwrap_or(""),
-            ),
-        };
-        Self::checked(url, path)
+        let after_host = text[host..].find('/').map_or(text.len(), |at| host + at);
+        let colon =
+            text.rmatch_indices(':').map(|(at, _)| at).find(|at| *at > after_host && !is_within_time(text, *at));
+        let (url, path) = colon.map_or((text, ""), |at| (&text[..at], &text[at + 1..]));
+        let name = url.split('?').next().and_then(|url| url.trim_end_matches('/').rsplit('/').next()).unwrap_or("");
+        Self::checked(url, if path.is_empty() { name } else { path })
     }
 
     /// Parses `PATH:URL`.
@@ -59,15 +100,25 @@ impl DataFile {
     }
 
     pub fn check(&self) -> Result<(), DataError> {
-        let is_inside = |part| matches!(part, Component::Normal(_) | Component::CurDir);
         if !self.url.contains("://") {
             return Err(DataError::Url);
         }
-        if self.path.is_empty() || !Path::new(&self.path).components().all(is_inside) {
-            return Err(DataError::Path(self.path.clone()));
-        }
-        Ok(())
+        check_path(&self.path)
     }
+}
+
+fn check_path(path: &str) -> Result<(), DataError> {
+    let is_inside = |part| matches!(part, Component::Normal(_) | Component::CurDir);
+    if path.is_empty() || !Path::new(path).components().all(is_inside) {
+        return Err(DataError::Path(path.to_owned()));
+    }
+    Ok(())
+}
+
+/// Whether a colon has a digit before it, and exactly two after it.
+fn is_within_time(text: &str, colon: usize) -> bool {
+    let digits_after = text[colon + 1..].bytes().take_while(u8::is_ascii_digit).count();
+    text[..colon].ends_with(|last: char| last.is_ascii_digit()) && digits_after == 2
 }
 
 #[cfg(test)]
@@ -80,6 +131,9 @@ mod tests {
         assert_eq!(parts(DataFile::input("https://h:8443/a/b.gz?k=1")).unwrap(), "https://h:8443/a/b.gz?k=1 b.gz");
         assert_eq!(parts(DataFile::input("s3://b/x:y:in/x")).unwrap(), "s3://b/x:y in/x");
         assert_eq!(parts(DataFile::output("a:b:s3+http://h:9000/b/")).unwrap(), "s3+http://h:9000/b/ a:b");
+        assert_eq!(parts(DataFile::input("s3://b/t 12:30:05")).unwrap(), "s3://b/t 12:30:05 t 12:30:05");
+        assert_eq!(parts(DataFile::input("s3://b/t 12:30:05:t")).unwrap(), "s3://b/t 12:30:05 t");
+        assert_eq!(parts(DataFile::input("s3://b/x:y:")).unwrap(), "s3://b/x:y x:y");
         for wrong in [DataFile::input("x"), DataFile::input("s3://b/x:../y"), DataFile::output("s3://b/x")] {
             assert_eq!(parts(wrong), None);
         }

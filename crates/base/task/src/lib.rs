@@ -5,23 +5,28 @@ mod api;
 mod constructors;
 mod data;
 mod ids;
+mod items;
 mod outcome;
 mod output;
 mod result;
 mod retry;
 mod set;
+mod shell;
 mod short_forms;
 mod spec;
 pub mod template;
 mod view;
 mod worker;
 
-pub use api::{CancelRequest, ForecastView, LogEvent, Progress, ScheduleRequest, ScheduleView, TaskPage, Tasks};
-pub use data::{DataError, DataFile};
+pub use api::{
+    CancelRequest, ForecastView, LogEvent, Progress, RerunRequest, RerunResult, ScheduleRequest, ScheduleView,
+    TaskPage, Tasks,
+};
+pub use data::{DataError, DataFile, SentFile};
 pub use ids::{RunId, TaskId, TaskIdError, WorkerId};
-pub use outcome::{Ended, Outcome};
+pub use outcome::{Ended, Outcome, SharedFile};
 pub use output::Output;
-pub use result::RunView;
+pub use result::{ItemPage, ItemView, RunDetails, RunView};
 pub use retry::{Failure, RetryRule, RetryRuleError};
 pub use set::{TaskSet, TaskSetError};
 pub use short_forms::ShortFormError;

@@ -6,7 +6,8 @@ use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Failure, Output, RunId};
+use crate::spec::is_zero;
+use crate::{Failure, Output, RunDetails, RunId};
 
 /// In JSON: `{"how": "exited", "code": 1}`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -19,7 +20,7 @@ pub enum Outcome {
     /// It was killed by a signal that the worker did not send.
     #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
     Signalled { signal: i32 },
-    /// The kernel killed it because it ran out of memory.
+    /// The kernel killed one of its processes for lack of memory.
     OutOfMemory,
     /// It exceeded `timeout_ms`.
     TimedOut,
@@ -39,6 +40,14 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The outcome of a run whose program has succeeded, but whose outputs are missing or wrong: `EX_IOERR`.
+    pub const OUTPUTS_NOT_STORED: Self = Self::Exited { code: 74 };
+
+    /// Whether it is a failure that another worker might not have. A lack of memory is due to the task's own limit.
+    pub fn may_be_due_to_worker(&self) -> bool {
+        self.failure().is_some_and(|failure| ![Failure::Memory, Failure::Lost].contains(&failure))
+    }
+
     pub fn is_success(&self) -> bool {
         matches!(self, Self::Exited { code: 0 })
     }
@@ -102,9 +111,29 @@ pub struct Ended {
     /// For `Batch` only: the first hundred items that failed, as `value: outcome`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_items: Vec<String>,
+    #[serde(default, skip_serializing_if = "RunDetails::is_empty")]
+    pub details: RunDetails,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_files: Vec<SharedFile>,
+}
+
+/// A file that other items of an array may use too. All items must agree on its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SharedFile {
+    /// Its place in a storage system.
+    pub name: String,
+    /// A checksum of its content.
+    pub digest: String,
+    /// Whether the run has stored it; otherwise the run has fetched it.
+    pub is_output: bool,
 }
 
 impl Ended {
+    /// False for a run that its worker had only fetched ahead. Such a run is no attempt.
+    pub fn has_started(&self) -> bool {
+        !(self.outcome == Outcome::Returned || self.outcome == Outcome::Stopped && self.duration_us == 0)
+    }
+
     /// Creates a report of a run that took no time and wrote no output.
     pub fn new(run: RunId, outcome: Outcome, started_at: Timestamp) -> Self {
         Self {
@@ -119,11 +148,8 @@ impl Ended {
             cpu_us: 0,
             memory_bytes_max: 0,
             failed_items: Vec::new(),
+            details: RunDetails::default(),
+            shared_files: Vec::new(),
         }
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands a reference")]
-fn is_zero(number: &u64) -> bool {
-    *number == 0
 }

@@ -24,6 +24,14 @@ impl Output {
         self.0.is_empty()
     }
 
+    /// The last line with any text, shortened for a table. A progress bar ends its lines with carriage returns.
+    pub fn last_line(bytes: &[u8]) -> Option<String> {
+        const CHARS_MAX: usize = 300;
+        let line =
+            bytes.trim_ascii_end().rsplit(|byte| b"\n\r".contains(byte)).next().filter(|line| !line.is_empty())?;
+        Some(String::from_utf8_lossy(line).trim().chars().take(CHARS_MAX).collect())
+    }
+
     /// The number of bytes at the end that begin an incomplete UTF-8 character. 0 if the output is not text.
     pub fn bytes_of_cut_letter(&self) -> usize {
         match std::str::from_utf8(&self.0) {

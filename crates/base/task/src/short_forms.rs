@@ -12,14 +12,15 @@ pub enum ShortFormError {
     Limit,
 }
 
-/// `1-100`, `0-100:10`.
+/// `1-100`, `0-100:10`, and `001-100` for numbers with leading zeros.
 impl FromStr for Items {
     type Err = ShortFormError;
 
     fn from_str(text: &str) -> Result<Self, ShortFormError> {
         let (range, step) = text.split_once(':').unwrap_or((text, "1"));
         let parsed = range.split_once('-').and_then(|(first, last)| {
-            Some(Self::Range { first: first.parse().ok()?, last: last.parse().ok()?, step: step.parse().ok()? })
+            let width = if first.len() > 1 && first.starts_with('0') { first.len().try_into().ok()? } else { 0 };
+            Some(Self::Range { first: first.parse().ok()?, last: last.parse().ok()?, step: step.parse().ok()?, width })
         });
         parsed.filter(|items| items.count() > 0).ok_or(ShortFormError::Range)
     }
@@ -59,6 +60,8 @@ mod tests {
     #[test]
     fn ranges_and_limits_are_parsed() {
         assert_eq!("0-100:10".parse::<Items>().unwrap().count(), 11);
+        let padded: Items = "008-100".parse().unwrap();
+        assert_eq!((padded.value(1).unwrap().as_str(), padded.number(1), padded.index_of(9)), ("009", 9, Some(1)));
         assert!(["5", "5-1"].iter().all(|text| text.parse::<Items>().is_err()));
         let limit: Limit = "mail=10/m".parse().unwrap();
         assert_eq!((limit.starts_max, limit.running_max, limit.per_ms), (Some(10), None, 60_000));

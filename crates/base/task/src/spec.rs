@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use muster_types::{Redacted, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::template::{self, TemplateError};
-use crate::{DataError, DataFile, RetryRule, TaskId, TaskIdError};
+use crate::template::TemplateError;
+use crate::{DataError, DataFile, RetryRule, SentFile, TaskId, TaskIdError};
 
 /// The placeholder for the item in a command: `["convert", "{{.}}"]`.
 pub(crate) const ITEM_MARK: &str = "{{.}}";
@@ -22,7 +23,8 @@ const ITEMS_MAX: u64 = 100_000_000;
 #[serde(deny_unknown_fields, default)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TaskSpec {
-    /// Program and arguments; no shell. In an array or a batch, `{{.}}` stands for the item, and `{{"{{"}}` for two braces.
+    /// Program and arguments; no shell. In an array or a batch, `{{.}}` stands for the item, `{{.name}}` for a field of it, and
+    /// `{{"{{"}}` for two braces. In an array, the same holds for `env`, `directory`, `inputs` and `outputs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// A name for people. Not unique.
@@ -47,7 +49,10 @@ pub struct TaskSpec {
     /// The submitter's current directory. Used as working directory if `directory` is not set and the worker has that folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub submitted_from: Option<String>,
-    /// Fetched before each run. With inputs or outputs, a task without `directory` runs in a new, empty folder.
+    /// Scripts and other small files that are sent with the task, and written to the folder of each run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<SentFile>,
+    /// Fetched before each run. With files, inputs or outputs, a task without `directory` runs in a new, empty folder.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<DataFile>,
     /// Stored after a successful run. If that fails, the run ends with the exit code 74.
@@ -74,6 +79,9 @@ pub struct TaskSpec {
     /// An array: the task runs once for each item.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<Items>,
+    /// An array starts no further items when this many have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_failures: Option<NonZeroU32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<Dependency>,
     /// A name that other tasks can wait for (`after: ["group:NAME"]`).
@@ -135,6 +143,9 @@ pub enum Items {
         last: i64,
         #[serde(default = "one")]
         step: u32,
+        /// Shorter numbers get leading zeros.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        width: u8,
     },
     /// Lines of a file, or JSON values as text.
     Values(Vec<String>),
@@ -349,37 +360,6 @@ impl fmt::Display for QueueName {
     }
 }
 
-impl Items {
-    pub fn count(&self) -> u64 {
-        match self {
-            Self::Range { first, last, step } => range_count(*first, *last, *step),
-            Self::Values(values) => values.len() as u64,
-        }
-    }
-
-    /// The value of the item with this index, which is below `count`.
-    pub fn value(&self, index: u64) -> Option<String> {
-        if index >= self.count() {
-            return None;
-        }
-        match self {
-            Self::Range { first, step, .. } => {
-                let value = i128::from(*first) + i128::from(index) * i128::from(*step);
-                Some(value.to_string())
-            }
-            Self::Values(values) => usize::try_from(index).ok().and_then(|index| values.get(index)).cloned(),
-        }
-    }
-}
-
-fn range_count(first: i64, last: i64, step: u32) -> u64 {
-    if last < first || step == 0 {
-        return 0;
-    }
-    let span = i128::from(last) - i128::from(first);
-    u64::try_from(span / i128::from(step) + 1).unwrap_or(u64::MAX)
-}
-
 /// Why a task is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
@@ -402,9 +382,26 @@ pub enum SpecError {
     Name { field: &'static str },
     #[error("`limit` needs `running_max` or `starts_max` above 0")]
     Limit,
+    #[error("item {number}: {reason}")]
+    Item { number: i64, reason: Box<SpecError> },
+    #[error(
+        "the items {first} and {second} would store `{path}` at the same URL; remove one, or give each its own URL"
+    )]
+    SameTarget { first: i64, second: i64, path: String },
+    #[error(
+        "the items {first} and {second} would both write `{path}` in one folder; leave out `--cwd`, so that each run gets its own folder, or write `{ITEM_MARK}` in the path"
+    )]
+    SamePath { first: i64, second: i64, path: String },
+    #[error("files that are sent with a task need a folder for each run; leave out `--cwd`")]
+    FilesInSharedFolder,
 }
 
 impl TaskSpec {
+    /// Whether its runs work in an existing folder of the worker, which others may use too.
+    pub fn works_in_shared_folder(&self) -> bool {
+        self.directory.is_some() && self.container.is_none()
+    }
+
     /// The number of runs of the whole task.
     pub fn count(&self) -> u64 {
         self.items.as_ref().map_or(1, Items::count)
@@ -416,7 +413,7 @@ impl TaskSpec {
         image.chain(&self.command).map(String::as_str).collect::<Vec<_>>().join(" ")
     }
 
-    /// Checks everything that can be checked without the queue.
+    /// Checks the fields. `check_items` checks the items of an array.
     pub fn check(&self) -> Result<(), SpecError> {
         if self.command.is_empty() && self.container.is_none() {
             return Err(SpecError::NoCommand);
@@ -425,20 +422,19 @@ impl TaskSpec {
             (0, _) => return Err(SpecError::NoItems),
             (count, _) if count > ITEMS_MAX => return Err(SpecError::ManyItems { count }),
             (_, Some(_)) if self.items.is_some() => return Err(SpecError::BatchOfItems),
-            (_, Some(batch)) if range_count(batch.first, batch.last, batch.step) == 0 => {
+            (_, Some(batch)) if Items::range(batch.first, batch.last, batch.step).count() == 0 => {
                 return Err(SpecError::NoItems);
             }
             (_, Some(_)) if !self.command.iter().any(|part| part.contains("{{")) => return Err(SpecError::NoMark),
             _ => {}
         }
         if self.items.is_some() || self.batch.is_some() {
-            template::check(&self.command)?;
+            self.check_placeholders()?;
         }
-        for file in self.inputs.iter().chain(&self.outputs) {
-            file.check()?;
-            if self.items.is_some() {
-                template::check(&[file.url.clone(), file.path.clone()])?;
-            }
+        self.inputs.iter().chain(&self.outputs).try_for_each(DataFile::check)?;
+        SentFile::check_all(&self.files, &self.inputs)?;
+        if !self.files.is_empty() && self.works_in_shared_folder() {
+            return Err(SpecError::FilesInSharedFolder);
         }
         let limit = self.limit.as_ref();
         let names = [
@@ -469,7 +465,6 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands a reference")]
-fn is_zero(value: &i32) -> bool {
-    *value == 0
+pub(crate) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

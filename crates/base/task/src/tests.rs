@@ -34,12 +34,62 @@ fn what_cannot_run_is_refused() {
     let docker = r#"{"command":["docker","ps","--format","{{.Names}}"]"#;
     assert_eq!(check(&format!("{docker}}}")), Ok(()));
     let refused = check(&format!(r#"{docker},"items":["a"]}}"#)).unwrap_err().to_string();
-    assert!(refused.contains("`{{.Names}}` is not supported") && refused.contains(r#"`{{"{{"}}`"#), "{refused}");
+    assert!(refused.contains("`{{.Names}}` requires a JSON object") && refused.contains(r#"`{{"{{"}}`"#), "{refused}");
     assert_eq!(check(r#"{"command":["a","{{printf \"%d\" .}}","{{\"{{\"}}.Names}}"],"items":["x"]}"#), Ok(()));
     assert_eq!(
         check(r#"{"command":["a"],"items":{"first":-9223372036854775808,"last":9223372036854775807}}"#),
         Err(SpecError::ManyItems { count: u64::MAX })
     );
+}
+
+#[test]
+fn an_item_is_filled_into_every_field() {
+    let mut task = spec(
+        r#"{"command":["run","{{.n}}"],"env":{"SEED":"{{.n}}","PASSWORD":"a{{b"},"directory":"/d/{{.name}}",
+            "inputs":[{"url":"dav://h/{{.name}}","path":"{{.name}}"}]}"#,
+    )
+    .unwrap();
+    task.fill_in(r#"{"n":7,"name":"x#1"}"#).unwrap();
+    let filled = r#"{"command":["run","7"],"env":{"SEED":"7","PASSWORD":"a{{b"},"directory":"/d/x#1",
+                     "inputs":[{"url":"dav://h/x%231","path":"x#1"}]}"#;
+    assert_eq!(task, spec(filled).unwrap());
+}
+
+#[test]
+fn items_that_would_spoil_results_are_refused() {
+    let refusal = |items: &str, rest: &str| {
+        let checked = spec(&format!(r#"{{"command":["a"],"items":{items},{rest}}}"#)).unwrap().check_items();
+        checked.err().map(|error| error.to_string()).unwrap_or_default()
+    };
+    let own_url = r#""outputs":[{"url":"s3://b/{{.}}","path":"out"}]"#;
+    let own_name = r#""outputs":[{"url":"s3://b/","path":"{{.}}"}]"#;
+    let shared_input = r#""directory":"/d","inputs":[{"url":"s3://b/genome","path":"in"}]"#;
+    let own_input = r#""directory":"/d","inputs":[{"url":"s3://b/{{.}}","path":"in"}]"#;
+    for (items, rest, expected) in [
+        (r#"["a","b","./a"]"#, own_url, "the items 1 and 3 would store `out` at the same URL"),
+        (r#"["x/a","y/a"]"#, own_name, "the items 1 and 2 would store `y/a`"),
+        (r#"["a",""]"#, own_url, "item 2: it is empty"),
+        (r#"["a","../b"]"#, own_name, "item 2: `../b` is not a path below"),
+        (r#"{"first":5,"last":9}"#, own_input, "the items 5 and 6 would both write `in`"),
+        (r#"["a","b"]"#, &format!(r#""directory":"/d",{own_url}"#), "the items 1 and 2 would both write `out`"),
+    ] {
+        assert!(refusal(items, rest).starts_with(expected), "{}", refusal(items, rest));
+    }
+    for rest in [own_url, own_name, shared_input, &format!(r#""directory":"/d/{{{{.}}}}",{own_url}"#)] {
+        assert_eq!(refusal(r#"["a","b"]"#, rest), "");
+    }
+}
+
+#[test]
+fn sent_files_are_checked() {
+    let check = |files| TaskSpec { files, ..TaskSpec::new(&["a"]) }.check();
+    let file = |path: &str, bytes| SentFile::new(path, vec![0; bytes]);
+    assert_eq!(check(vec![file("a", 1), file("lib/b", 1000)]), Ok(()));
+    assert_eq!(check(vec![file("a", SentFile::BYTES_MAX)]), Err(DataError::TooLarge.into()));
+    assert_eq!(check(vec![file("a", 1), file("./a", 1)]), Err(DataError::Twice("./a".to_owned()).into()));
+    assert_eq!(check(vec![file("../a", 1)]), Err(DataError::Path("../a".to_owned()).into()));
+    let shown = SentFile { content: None, ..file("a", 1) };
+    assert_eq!(check(vec![shown]), Err(DataError::NoContent("a".to_owned()).into()));
 }
 
 #[test]

@@ -64,6 +64,12 @@ pub struct TaskView {
     /// The result of the last attempt; for an array, of the first item that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
+    /// The last line of that attempt's standard error, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// How that attempt differed from what the task asks for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     pub attempts: u32,
     /// The worker's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -29,6 +29,9 @@ pub struct Attach {
     /// Whether it can run containers.
     #[serde(default)]
     pub containers: bool,
+    /// Whether it enforces the memory of tasks outside of containers. Every worker enforces time limits.
+    #[serde(default)]
+    pub enforces_memory: bool,
     /// The operator who attached it, as set by the controller, whatever the request contains. Only this operator may act for it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
@@ -100,6 +103,9 @@ pub struct Run {
     /// The value for `{{.}}`, in an array.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
+    /// How many earlier runs of the item never started. They count in `id.attempt`, but not in `MUSTER_ATTEMPT`.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub returned: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -11,7 +11,9 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
 use muster_api::{Health, StatusDocument};
-use muster_task::{Progress, TaskId, TaskSet, TaskSpec, TaskView, Tasks};
+use muster_task::{
+    ItemPage, ItemView, Progress, RerunRequest, RerunResult, TaskId, TaskSet, TaskSpec, TaskView, Tasks,
+};
 use muster_types::ClusterName;
 use rustls_pki_types::ServerName;
 use serde::Serialize;
@@ -154,6 +156,22 @@ impl Client {
 
     pub async fn task(&self, id: TaskId) -> Result<TaskView, Error> {
         self.get(&format!("/api/v1/tasks/{id}")).await
+    }
+
+    /// All items of an array, with their values and outcomes.
+    pub async fn task_items(&self, id: TaskId) -> Result<Vec<ItemView>, Error> {
+        let mut items = Vec::new();
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let page: ItemPage = self.get(&format!("/api/v1/tasks/{id}/items?from={from}&limit=5000")).await?;
+            items.extend(page.items);
+            next = page.next;
+        }
+        Ok(items)
+    }
+
+    pub async fn rerun(&self, request: &RerunRequest) -> Result<RerunResult, Error> {
+        self.send(Method::POST, "/api/v1/tasks/rerun", json(request), None).await
     }
 
     /// Waits until all these tasks have ended.

@@ -39,8 +39,9 @@ pub mod api {
 pub mod task {
     pub use muster_task::{
         Attach, Batch, CancelRequest, Container, DataError, DataFile, Dependency, DependsOn, Failure, ForecastView,
-        ItemCounts, Items, Limit, LogEvent, Outcome, Output, Progress, QueueName, QueueStats, Resources, RetryRule,
-        RunId, RunView, ScheduleRequest, ScheduleView, SpecError, Stream, TaskId, TaskPage, TaskSet, TaskSpec,
-        TaskState, TaskView, Tasks, WorkerId, WorkerView,
+        ItemCounts, ItemPage, ItemView, Items, Limit, LogEvent, Outcome, Output, Progress, QueueName, QueueStats,
+        RerunRequest, RerunResult, Resources, RetryRule, RunDetails, RunId, RunView, ScheduleRequest, ScheduleView,
+        SentFile, SpecError, Stream, TaskId, TaskPage, TaskSet, TaskSpec, TaskState, TaskView, Tasks, WorkerId,
+        WorkerView,
     };
 }

@@ -39,5 +39,5 @@ pub use progress::{Counts, Progress};
 pub use shared::SharedDownloads;
 pub use survey::{Scope, Survey};
 pub use systems::{PASSWORD_VARIABLE, serve_files};
-pub use task_data::{ContainerFolder, InputCache, store_output};
+pub use task_data::{ContainerFolder, Fetched, InputCache, InputTarget, InputUse, files_below, store_output};
 pub use transfers::{CopyRequest, State, Transfer, Transfers, uuid};

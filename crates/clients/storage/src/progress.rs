@@ -11,7 +11,7 @@ pub struct Counts {
     pub files: u64,
     /// Zero until the sources are listed.
     pub files_total: u64,
-    /// Of these files, and of the finished parts of others.
+    /// Of these files, and what has arrived of others.
     pub bytes: u64,
     pub bytes_total: u64,
     /// The error after which a request is being repeated.
@@ -21,7 +21,31 @@ pub struct Counts {
 #[derive(Debug, Default)]
 pub struct Progress(Mutex<Counts>);
 
+/// Counts a download that is collected before it is copied. The copy counts the bytes again, so they are taken back when this is
+/// dropped.
+pub(crate) struct Arriving<'a> {
+    progress: &'a Progress,
+    bytes: u64,
+}
+
+impl Arriving<'_> {
+    pub(crate) fn add(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        self.progress.update(|counts| counts.bytes += bytes);
+    }
+}
+
+impl Drop for Arriving<'_> {
+    fn drop(&mut self) {
+        self.progress.update(|counts| counts.bytes = counts.bytes.saturating_sub(self.bytes));
+    }
+}
+
 impl Progress {
+    pub(crate) fn arriving(&self) -> Arriving<'_> {
+        Arriving { progress: self, bytes: 0 }
+    }
+
     pub fn counts(&self) -> Counts {
         self.0.lock().clone()
     }

@@ -1,5 +1,6 @@
 //! Assigns tasks to workers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use muster_task::{Attach, Resources, RunId, TaskId, WorkerId};
 
 use crate::journal::{Change, Now};
 use crate::limits::Free;
+use crate::placement::Next;
 use crate::queue::Queue;
 use crate::scheduling_class::{Head, SchedulingClass};
 use crate::task::{FailedTries, Lease};
@@ -14,6 +16,8 @@ use crate::workers::Worker;
 
 /// Most runs in one response, which limits its size and gives other workers a turn.
 const RUNS_MAX: usize = 1024;
+/// Most tasks in one response that send files along.
+const TASKS_WITH_FILES_MAX: usize = 8;
 /// Most runs that a worker holds, however little each of them needs.
 const HELD_MAX: usize = 8192;
 
@@ -36,16 +40,26 @@ impl Queue {
         }
         // What did not fit will not fit later in this call either: the free resources only shrink.
         let mut passed: Option<Head> = None;
+        let mut with_files = BTreeSet::new();
         while runs.len() < RUNS_MAX
+            && with_files.len() < TASKS_WITH_FILES_MAX
             && let Some(head) = self.shapes.next_head(passed)
         {
             let kept = self.shapes.get(head.shape);
             let shape = Arc::clone(&kept.shape);
             let waited_ms = now.wall_ms - kept.oldest_ms().unwrap_or(now.wall_ms);
             match self.fit(now, &self.workers[&id], hold, &shape) {
-                Fit::Yes => runs.push(self.begin(now, id, head.task, &shape)),
+                Fit::Yes => match self.choose(now, id, head.shape) {
+                    Some((task, next)) => {
+                        with_files.extend(shape.has_files.then_some(task));
+                        runs.push(self.begin(now, id, task, next));
+                    }
+                    None => passed = Some(head),
+                },
                 // It has waited too long: this worker gets no other tasks until there is room for it.
-                Fit::Full if waited_ms > self.settings.patience_ms => break,
+                Fit::Full if waited_ms > self.settings.patience_ms && self.choose(now, id, head.shape).is_some() => {
+                    break;
+                }
                 Fit::Limited(Free::At { ms }) => {
                     self.timers.limit_ms = Some(self.timers.limit_ms.map_or(ms, |limit_ms| limit_ms.min(ms)));
                     passed = Some(head);
@@ -71,13 +85,18 @@ impl Queue {
         if worker.runs.len() < HELD_MAX && wanted.fits(hold) { Fit::Yes } else { Fit::Full }
     }
 
-    fn begin(&mut self, now: Now, worker: WorkerId, id: TaskId, shape: &SchedulingClass) -> RunId {
+    fn begin(&mut self, now: Now, worker: WorkerId, id: TaskId, next: Next) -> RunId {
+        let shape = Arc::clone(&self.shapes.get(self.tasks[&id].shape).shape);
         let begun = self.with(id, |task| {
             let history = task.history_mut();
-            let (item, tried) = history.again.pop_first().unwrap_or_else(|| {
-                history.next += 1;
-                (history.next - 1, FailedTries { attempt: 0, failures: 0 })
-            });
+            let (item, tried) = match next {
+                Next::Again(item) => (item, history.again.remove(&item).expect("it was chosen")),
+                Next::Fresh => {
+                    history.next += 1;
+                    (history.next - 1, FailedTries::default())
+                }
+            };
+            history.records.entry(worker).and_modify(|record| record.note_start(now));
             let tried = FailedTries { attempt: tried.attempt + 1, ..tried };
             history.running.insert(item, Lease { tried, worker, begun: false });
             (item, tried, task.accepted_ms)

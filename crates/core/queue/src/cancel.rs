@@ -17,7 +17,13 @@ impl Queue {
         is_live
     }
 
-    /// Cancelled: running items are stopped. Expired: they may finish.
+    /// Lets the running items finish, and then fails the task.
+    pub fn halt(&mut self, id: TaskId, reason: &str) {
+        self.end(id, TaskState::Failed, &reason.into());
+        self.conclude();
+    }
+
+    /// Cancelled: running items are stopped. Otherwise they may finish.
     pub(crate) fn end(&mut self, id: TaskId, state: TaskState, reason: &Arc<str>) {
         let is_running = self.with(id, |task| {
             let history = task.history_mut();

@@ -9,18 +9,33 @@ use muster_task::{TaskId, TaskState};
 use crate::queue::Queue;
 use crate::task::Follower;
 
+/// Ends the reason of a task that its dependency has cancelled. Stored tasks are recognised by it, so it must not change.
+const DEPENDENCY_FAILED: &str = ", on which it depends, did not succeed";
+
+/// Whether a task with this reason was cancelled because of a dependency, and not by a person.
+pub fn is_due_to_dependency(reason: &str) -> bool {
+    reason.ends_with(DEPENDENCY_FAILED)
+}
+
 /// Kept as long as one of its tasks has not ended or another task waits for it.
 #[derive(Default)]
 pub(crate) struct Group {
     live: BTreeSet<TaskId>,
-    /// The earliest task that did not succeed: it counts for tasks accepted after it.
-    failed_first: Option<TaskId>,
+    /// The tasks that did not succeed. Each counts for the tasks that were accepted after it.
+    failed: BTreeSet<TaskId>,
     waiting: BTreeMap<TaskId, bool>,
 }
 
 impl Queue {
+    /// Whether a task of this group has not ended.
+    pub fn is_group_live(&self, name: &str) -> bool {
+        self.groups.contains_key(name)
+    }
+
     pub(crate) fn enter_group(&mut self, name: &Arc<str>, task: TaskId) {
-        self.groups.entry(Arc::clone(name)).or_default().live.insert(task);
+        let group = self.groups.entry(Arc::clone(name)).or_default();
+        group.failed.remove(&task);
+        group.live.insert(task);
     }
 
     /// `failed`: an ended task of the group did not succeed. Returns whether there is anything to wait for.
@@ -37,9 +52,9 @@ impl Queue {
         let group = self.groups.get_mut(name).expect("a group holds its tasks");
         group.live.remove(&task);
         if state != TaskState::Succeeded {
-            group.failed_first = Some(group.failed_first.map_or(task, |first| first.min(task)));
+            group.failed.insert(task);
         }
-        let failed_first = group.failed_first;
+        let failed_first = group.failed.first().copied();
         let mut free = Vec::new();
         while let Some(entry) = group.waiting.first_entry() {
             // It waits for the tasks before it, and may itself belong to the group.
@@ -62,8 +77,11 @@ impl Queue {
         if succeeded || follower.even_failed {
             self.with(follower.task, |task| task.history_mut().held_by -= 1);
         } else {
-            let reason = format!("{whom}, on which it depends, did not succeed");
-            self.end(follower.task, TaskState::Cancelled, &reason.into());
+            self.cancel_follower(follower.task, whom);
         }
+    }
+
+    pub(crate) fn cancel_follower(&mut self, task: TaskId, whom: &str) {
+        self.end(task, TaskState::Cancelled, &format!("{whom}{DEPENDENCY_FAILED}").into());
     }
 }

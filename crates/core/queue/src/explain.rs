@@ -11,6 +11,7 @@ use crate::assign::could_run;
 use crate::journal::Now;
 use crate::limits::Free;
 use crate::queue::Queue;
+use crate::scheduling_class::{AHEAD_MAX, SchedulingClass};
 
 /// The progress of a task that has not ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,9 +22,6 @@ pub struct Progress {
     /// It was told to stop.
     pub is_ending: bool,
 }
-
-/// Counting stops here.
-const AHEAD_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wait {
@@ -60,6 +58,10 @@ pub enum Wait {
     /// An idle worker does not request it: its connection was lost, or it ended without notice.
     Unheard {
         ms: u64,
+    },
+    /// An idle worker does not get it, because it has failed there.
+    Elsewhere {
+        worker: String,
     },
     /// All suitable workers are busy.
     Busy {
@@ -168,11 +170,24 @@ impl Queue {
         {
             return Some(Wait::Limit { name: limit.name.clone(), running: self.limits.running(limit) });
         }
-        let idle = live().filter(|worker| worker.runs.is_empty() && could_run(&worker.attach, shape));
-        if let Some(ms) = idle.map(|worker| worker.silent_ms(now)).min() {
-            return Some(Wait::Unheard { ms });
+        Some(self.wait_for_turn(now, id))
+    }
+
+    /// Why a task waits that has suitable workers.
+    fn wait_for_turn(&self, now: Now, id: TaskId) -> Wait {
+        let task = &self.tasks[&id];
+        let able: Vec<WorkerId> = self.able_workers(&self.shapes.get(task.shape).shape).collect();
+        let idle = able.iter().copied().filter(|worker| self.workers[worker].runs.is_empty());
+        let (wanted, avoided): (Vec<_>, Vec<_>) = idle.partition(|worker| self.item_for(now, *worker, id).is_some());
+        if let Some(ms) = wanted.iter().map(|worker| self.workers[worker].silent_ms(now)).min() {
+            return Wait::Unheard { ms };
         }
-        Some(Wait::Busy { workers: able, ahead: self.shapes.ahead_of(task.shape, task.accepted_ms, id, AHEAD_MAX) })
+        if let Some(worker) = avoided.first() {
+            return Wait::Elsewhere { worker: self.workers[worker].attach.name.clone() };
+        }
+        let competes =
+            |other: &SchedulingClass| able.iter().any(|worker| could_run(&self.workers[worker].attach, other));
+        Wait::Busy { workers: able.len(), ahead: self.shapes.ahead_of(id, task, competes) }
     }
 }
 
@@ -211,6 +226,7 @@ impl fmt::Display for Wait {
             Self::Unheard { ms } => {
                 write!(f, "an idle worker could take it, but has been silent for {} s", ms / 1000)
             }
+            Self::Elsewhere { worker } => write!(f, "it has failed on {worker}, so only other workers run it"),
             Self::Busy { workers: 1, ahead: 0 } => f.write_str("it is next; the one worker that could take it is busy"),
             Self::Busy { workers, ahead: 0 } => write!(f, "it is next; {workers} workers that could take it are busy"),
             Self::Busy { workers, ahead } => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_task::{Ended, Failure, Outcome, RetryRule, RunId, TaskState, WorkerId};
+use muster_task::{Ended, Failure, Outcome, RetryRule, RunId, TaskId, TaskState, WorkerId};
 
 use crate::journal::{Change, Now};
 use crate::queue::Queue;
@@ -14,6 +14,7 @@ const LOST_MAX: u32 = 3;
 /// The weight of the newest run in the moving average of a class's durations.
 const MEAN_PART: f64 = 0.05;
 
+#[derive(Clone, Copy)]
 enum Verdict {
     Succeeded,
     Failed,
@@ -32,7 +33,7 @@ impl Queue {
         let lease = task.history.as_ref().and_then(|history| history.running.get(&item));
         let lease = lease.filter(|lease| lease.worker == from && lease.tried.attempt == run.attempt);
         let Some(lease) = lease.copied() else { return self.late_results += 1 };
-        let ending = task.history.as_ref().and_then(|history| history.ending.as_ref()).map(|(state, _)| *state);
+        let (verdict, tried) = self.judge(now, from, &ended, lease.tried);
 
         let kept = self.shapes.get_mut(task.shape);
         let shape = Arc::clone(&kept.shape);
@@ -49,9 +50,10 @@ impl Queue {
             self.limits.end(limit, now.steady_ms);
         }
 
-        let failures = lease.tried.failures + u32::from(ended.outcome.failure().is_some());
-        let verdict = decide_retry(&ended.outcome, ending, &shape.retry, failures, run);
-        let tried = FailedTries { attempt: run.attempt, failures };
+        if let Some(array) = self.tasks.get_mut(&run.task).filter(|task| task.total > 1) {
+            array.history_mut().note_outcome(now, from, &ended.outcome, &lease.tried);
+        }
+
         let total = self.total(&shape.queue);
         match verdict {
             Verdict::Succeeded => total.succeeded += 1,
@@ -70,7 +72,7 @@ impl Queue {
         self.changes.push(match verdict {
             Verdict::Again { pause_ms } => {
                 let due_ms = now.wall_ms.saturating_add(i64::try_from(pause_ms).unwrap_or(i64::MAX));
-                Change::Again { ended, failures, due_ms }
+                Change::Again { ended, failures: tried.failures, due_ms }
             }
             _ => Change::Ended { ended },
         });
@@ -87,7 +89,54 @@ impl Queue {
                 }
             }
         });
+        if matches!(verdict, Verdict::Failed) {
+            self.stop_after_too_many_failures(run.task);
+        }
     }
+
+    /// Returns what happens to the item, and its tries including this run.
+    fn judge(&self, now: Now, from: WorkerId, ended: &Ended, mut tried: FailedTries) -> (Verdict, FailedTries) {
+        let task = &self.tasks[&ended.run.task];
+        let rules = &self.shapes.get(task.shape).shape.retry;
+        let ending = task.history.as_ref().and_then(|history| history.ending.as_ref()).map(|(state, _)| *state);
+        let may_move = tried.failed_on.contains(&None) && ending.is_none();
+        tried.returned += u32::from(!ended.has_started());
+        if ended.outcome.may_be_due_to_worker() {
+            tried.failed_on.rotate_right(1);
+            tried.failed_on[0] = Some(from);
+        }
+
+        // A program that has not started has done nothing, so it tries other workers without using up its retries.
+        let is_unstarted = ended.outcome.failure() == Some(Failure::Start);
+        if is_unstarted && may_move && !forbids_repetition(rules) && self.has_other_worker(now, task, &tried) {
+            tried.avoids_until_ms = u64::MAX;
+            return (Verdict::Again { pause_ms: 0 }, tried);
+        }
+
+        tried.failures += u32::from(ended.outcome.failure().is_some());
+        let verdict = decide_retry(&ended.outcome, ending, rules, tried.failures, ended.run);
+        if let Verdict::Again { pause_ms } = verdict
+            && ended.outcome.may_be_due_to_worker()
+        {
+            let wait_ms = pause_ms.saturating_add(self.settings.patience_ms.unsigned_abs());
+            tried.avoids_until_ms = now.steady_ms.saturating_add(wait_ms);
+        }
+        (verdict, tried)
+    }
+
+    fn stop_after_too_many_failures(&mut self, id: TaskId) {
+        let task = &self.tasks[&id];
+        let Some(history) = task.history.as_ref().filter(|_| task.waiting() > 0) else { return };
+        if let Some(most) = history.failures_max.filter(|most| history.failed >= most.get()) {
+            self.end(id, TaskState::Failed, &format!("it has reached its limit of failed items, {most}").into());
+        }
+    }
+}
+
+/// Whether the rules say that a run which may have begun must not be repeated.
+fn forbids_repetition(rules: &[RetryRule]) -> bool {
+    let rule_for = |failure| rules.iter().find(|rule| rule.on.covers(failure));
+    [Failure::Start, Failure::Lost].into_iter().filter_map(rule_for).any(|rule| rule.times == 0)
 }
 
 fn decide_retry(

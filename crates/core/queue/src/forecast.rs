@@ -17,6 +17,8 @@ pub struct Forecast {
     pub items: u64,
     /// Items of classes of which none has ended yet; the average of the others is assumed.
     pub unknown: u64,
+    /// Further items that none of the workers can run.
+    pub without_worker: u64,
     /// CPU time that they will take; `None` while nothing has ended.
     pub cpu_seconds: Option<f64>,
 }
@@ -32,7 +34,12 @@ impl Queue {
     /// `queue`: only this queue. Running items are assumed to be half done.
     pub fn forecast(&self, queue: Option<&str>) -> Forecast {
         let kinds = self.shapes.all().filter(|kept| queue.is_none_or(|queue| kept.shape.queue.as_str() == queue));
-        forecast(kinds.map(|kept| (kept, kept.waiting)))
+        // Without any workers, the estimate is for those that will come.
+        let has_workers = self.workers().next().is_some();
+        let (runnable, others): (Vec<_>, Vec<_>) =
+            kinds.partition(|kept| !has_workers || self.workers().any(|(_, attach)| could_run(attach, &kept.shape)));
+        let without_worker = others.iter().map(|kept| kept.waiting).sum();
+        Forecast { without_worker, ..forecast(runnable.into_iter().map(|kept| (kept, kept.waiting))) }
     }
 
     /// The current work for workers like these. Tasks that wait for a start time or for other tasks do not count.
@@ -78,5 +85,10 @@ fn forecast<'a>(kinds: impl Iterator<Item = (&'a Kept, u64)>) -> Forecast {
         }
     }
     let scale = if known > 0 { items as f64 / known as f64 } else { 1.0 };
-    Forecast { items, unknown: items - known, cpu_seconds: (known > 0 || items == 0).then_some(cpu_seconds * scale) }
+    Forecast {
+        items,
+        unknown: items - known,
+        without_worker: 0,
+        cpu_seconds: (known > 0 || items == 0).then_some(cpu_seconds * scale),
+    }
 }

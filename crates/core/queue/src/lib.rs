@@ -15,6 +15,7 @@ mod finish;
 mod forecast;
 mod journal;
 mod limits;
+mod placement;
 mod queue;
 mod recovery;
 mod scale;
@@ -26,6 +27,7 @@ mod timers;
 mod totals;
 mod workers;
 
+pub use dependencies::is_due_to_dependency;
 pub use explain::{Progress, Wait};
 pub use forecast::Forecast;
 pub use journal::{Change, Now};

@@ -155,6 +155,8 @@ impl Queue {
             let history = *task.history.expect("what has a verdict has a history");
             self.timers.forget(id, &history);
             let reason = history.ending.filter(|(ordered, _)| *ordered == state).map(|(_, reason)| reason);
+            let reason =
+                reason.or_else(|| (state == TaskState::Cancelled).then(|| "only some of its items were run".into()));
             let (succeeded, failed) = (history.succeeded, history.failed);
             self.changes.push(Change::Over { task: id, state, reason, succeeded, failed });
             if let Some(key) = history.unique.filter(|key| self.uniques.get(key) == Some(&id)) {

@@ -1,10 +1,12 @@
 //! Restores the queue from stored data after a restart, and restarts tasks that are run again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_task::{Attach, RunId, TaskId, TaskSpec, TaskState, WorkerId};
 
 use crate::journal::Now;
+use crate::placement::Record;
 use crate::queue::Queue;
 use crate::submit::Past;
 use crate::task::{FailedTries, Lease, Paused};
@@ -24,6 +26,12 @@ pub struct Stored<'a> {
     /// Items that have started and have no result.
     pub items: Vec<StoredItem>,
     pub ending: Option<(TaskState, String)>,
+    /// Whether it had ended, and so waits for its dependencies again.
+    pub is_rerun: bool,
+    /// The names of the workers on which an item has succeeded.
+    pub succeeded_on: BTreeSet<String>,
+    /// The names of the workers that may have caused the failure of an item.
+    pub failed_on: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +39,8 @@ pub struct StoredItem {
     pub item: u64,
     pub attempt: u32,
     pub failures: u32,
+    /// How many of its runs never started.
+    pub returned: u32,
     pub at: Where,
 }
 
@@ -46,7 +56,19 @@ pub enum Where {
 impl<'a> Stored<'a> {
     /// A task without started items.
     pub fn new(id: TaskId, spec: &'a TaskSpec, accepted_ms: i64) -> Self {
-        Self { id, spec, accepted_ms, next: 0, succeeded: 0, failed: 0, items: Vec::new(), ending: None }
+        Self {
+            id,
+            spec,
+            accepted_ms,
+            next: 0,
+            succeeded: 0,
+            failed: 0,
+            items: Vec::new(),
+            ending: None,
+            is_rerun: false,
+            succeeded_on: BTreeSet::new(),
+            failed_on: BTreeSet::new(),
+        }
     }
 }
 
@@ -90,11 +112,13 @@ impl Queue {
                 self.restore_lease(now, worker, RunId { task: id, item: item.item, attempt: item.attempt });
             }
         }
+        self.restore_records(now, stored);
         let (workers, timers) = (&self.workers, &mut self.timers);
         let mut places = Vec::new();
         for stored in &stored.items {
+            let StoredItem { attempt, failures, returned, .. } = *stored;
             let (item, tried) =
-                (small(stored.item), FailedTries { attempt: stored.attempt, failures: stored.failures });
+                (small(stored.item), FailedTries { attempt, failures, returned, ..FailedTries::default() });
             places.push(match stored.at {
                 Where::Worker(worker) if workers.contains_key(&worker) => (item, tried, Some(worker), None),
                 Where::Due { wall_ms } if wall_ms > now.wall_ms => {
@@ -123,6 +147,18 @@ impl Queue {
             self.stop_runs(id, reason);
         }
         self.conclude();
+    }
+
+    /// Without any success, the failures say nothing about the workers.
+    fn restore_records(&mut self, now: Now, stored: &Stored<'_>) {
+        let Some(task) = self.tasks.get_mut(&stored.id).filter(|_| !stored.succeeded_on.is_empty()) else { return };
+        for (id, worker) in &self.workers {
+            if stored.succeeded_on.contains(&worker.attach.name) {
+                task.history_mut().records.insert(*id, Record::succeeded());
+            } else if stored.failed_on.contains(&worker.attach.name) {
+                task.history_mut().records.insert(*id, Record::taken_off(now));
+            }
+        }
     }
 
     fn restore_lease(&mut self, now: Now, worker: WorkerId, run: RunId) {

@@ -6,6 +6,10 @@ use std::sync::Arc;
 
 use muster_task::{Limit, QueueName, Resources, RetryRule, TaskId, TaskSpec};
 
+use crate::task::Task;
+
+/// Counting the tasks before another one stops here.
+pub(crate) const AHEAD_MAX: usize = 10_000;
 /// The waiting time that one point of priority outweighs.
 const PRIORITY_POINT_MS: i64 = 60_000;
 /// Higher priorities have no further effect, which keeps the product with the above small.
@@ -21,6 +25,7 @@ pub(crate) struct SchedulingClass {
     pub(crate) needs: Resources,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) container: bool,
+    pub(crate) has_files: bool,
     pub(crate) limit: Option<Limit>,
     pub(crate) retry: Vec<RetryRule>,
 }
@@ -30,7 +35,7 @@ pub(crate) struct SchedulingClass {
 pub(crate) struct Head {
     /// Its time of acceptance, minus the effect of its priority: all tasks age equally, so the order never changes.
     place_ms: i64,
-    pub(crate) task: TaskId,
+    task: TaskId,
     pub(crate) shape: ClassId,
 }
 
@@ -64,6 +69,7 @@ impl SchedulingClass {
             needs: spec.needs.clone(),
             labels: spec.labels.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
             container: spec.container.is_some(),
+            has_files: !spec.files.is_empty(),
             limit: spec.limit.clone(),
             retry: spec.retry.clone(),
         }
@@ -75,6 +81,11 @@ impl SchedulingClass {
 }
 
 impl Kept {
+    /// In the order in which they are to start.
+    pub(crate) fn ready_tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.ready.iter().map(|(_, task)| *task)
+    }
+
     /// When the oldest ready task was accepted.
     pub(crate) fn oldest_ms(&self) -> Option<i64> {
         self.ready.first().map(|(accepted_ms, _)| *accepted_ms)
@@ -154,16 +165,17 @@ impl Classes {
         Some(Head { place_ms: kept.shape.place_ms(accepted_ms), task, shape: id })
     }
 
-    /// The number of ready tasks before this one, over all classes, at most `limit`.
-    pub(crate) fn ahead_of(&self, id: ClassId, accepted_ms: i64, task: TaskId, limit: usize) -> usize {
-        let own = Head { place_ms: self.get(id).shape.place_ms(accepted_ms), task, shape: id };
+    /// The number of ready tasks before this one, over the classes that compete with it, at most `AHEAD_MAX`.
+    pub(crate) fn ahead_of(&self, id: TaskId, task: &Task, competes: impl Fn(&SchedulingClass) -> bool) -> usize {
+        let own = Head { place_ms: self.get(task.shape).shape.place_ms(task.accepted_ms), task: id, shape: task.shape };
         let before = |head: &Head| {
             let kept = self.get(head.shape);
             // The same position, expressed with this class's priority.
             let accepted_ms = own.place_ms - kept.shape.place_ms(0);
-            kept.ready.range(..(accepted_ms, task)).take(limit).count()
+            kept.ready.range(..(accepted_ms, id)).take(AHEAD_MAX).count()
         };
-        self.heads.range(..own).take(limit).map(before).sum::<usize>().min(limit)
+        let heads = self.heads.range(..own).take(AHEAD_MAX).filter(|head| competes(&self.get(head.shape).shape));
+        heads.map(before).sum::<usize>().min(AHEAD_MAX)
     }
 
     /// The first head after this one; the first of all for `None`.

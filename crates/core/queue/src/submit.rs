@@ -1,6 +1,6 @@
 //! Accepts new tasks.
 
-use muster_task::{Dependency, DependsOn, SpecError, TaskId, TaskSpec, TaskState};
+use muster_task::{Dependency, DependsOn, SpecError, TaskId, TaskSpec};
 
 use crate::journal::Now;
 use crate::queue::Queue;
@@ -29,6 +29,10 @@ pub enum Refusal {
     After(DependsOn),
     #[error("the queue has reached its limit of {0} tasks; wait until some have ended")]
     Full(usize),
+    #[error("it runs after {0}, which did not succeed; rerun that first")]
+    AfterFailure(DependsOn),
+    #[error("task {0} has the same unique key, and has not ended")]
+    Unique(TaskId),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,12 +48,29 @@ impl Queue {
     /// Whether `submit` would accept it, as one of `count` submitted together.
     pub fn admit(&self, spec: &TaskSpec, count: usize, past: Past<'_>) -> Result<(), Refusal> {
         spec.check()?;
+        spec.check_items()?;
         if self.tasks.len() + count > self.settings.tasks_max {
             return Err(Refusal::Full(self.settings.tasks_max));
         }
         let mut names = spec.after.iter().map(|dependency| &dependency.on);
         match names.find(|on| !self.is_live(on) && past(on) == PastState::Unknown) {
             Some(on) => Err(Refusal::After(on.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a task that has ended may be restored to run again. If it has started before, its dependencies may have expired.
+    pub fn readmit(&self, spec: &TaskSpec, has_started: bool, past: Past<'_>) -> Result<(), Refusal> {
+        if let Some(holder) = spec.unique.as_deref().and_then(|key| self.uniques.get(key)) {
+            return Err(Refusal::Unique(*holder));
+        }
+        self.admit(spec, 1, &mut |on| match past(on) {
+            PastState::Unknown if has_started => PastState::Succeeded,
+            state => state,
+        })?;
+        let mut required = spec.after.iter().filter(|dependency| !dependency.even_failed);
+        match required.find(|dependency| past(&dependency.on) == PastState::NotSucceeded) {
+            Some(dependency) => Err(Refusal::AfterFailure(dependency.on.clone())),
             None => Ok(()),
         }
     }
@@ -91,6 +112,7 @@ impl Queue {
                 || spec.unique.is_some()
                 || spec.not_before.is_some()
                 || spec.deadline.is_some()
+                || spec.max_failures.is_some()
                 || !spec.after.is_empty();
             if has_story {
                 let history = task.history_mut();
@@ -98,6 +120,7 @@ impl Queue {
                 history.unique = spec.unique.as_deref().map(Into::into);
                 history.deadline_ms = spec.deadline.map(muster_types::Timestamp::as_millisecond);
                 history.not_before_ms = spec.not_before.map(muster_types::Timestamp::as_millisecond);
+                history.failures_max = spec.max_failures;
                 history.held_by = u32::from(history.not_before_ms.is_some());
             }
         });
@@ -112,11 +135,10 @@ impl Queue {
             self.enter_group(&name, id);
         }
         if let Some(key) = unique {
-            // If a task is run again, a newer one may use its key.
             self.uniques.entry(key).or_insert(id);
         }
         // A task that has started has already waited for its dependencies.
-        if stored.next == 0 {
+        if stored.next == 0 || stored.is_rerun {
             self.follow_all(id, &spec.after, past);
         }
     }
@@ -137,8 +159,7 @@ impl Queue {
             }
             let is_past = !waits || matches!(on, DependsOn::Group(_));
             if is_past && !even_failed && past(on) == PastState::NotSucceeded {
-                let reason = format!("{on}, on which it depends, did not succeed");
-                self.end(id, TaskState::Cancelled, &reason.into());
+                self.cancel_follower(id, &on.to_string());
             }
         }
     }
@@ -146,7 +167,7 @@ impl Queue {
     fn is_live(&self, on: &DependsOn) -> bool {
         match on {
             DependsOn::Task(id) => self.tasks.contains_key(id),
-            DependsOn::Group(name) => self.groups.contains_key(name.as_str()),
+            DependsOn::Group(name) => self.is_group_live(name),
         }
     }
 }

@@ -1,10 +1,12 @@
 //! The state of a task that has not ended. Most of them wait and have not started, so the history of runs is separate.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use muster_task::{TaskId, TaskState, WorkerId};
 
+use crate::placement::Record;
 use crate::scheduling_class::ClassId;
 
 pub(crate) struct Task {
@@ -35,13 +37,22 @@ pub(crate) struct RunHistory {
     pub(crate) unique: Option<Arc<str>>,
     pub(crate) not_before_ms: Option<i64>,
     pub(crate) deadline_ms: Option<i64>,
+    pub(crate) failures_max: Option<NonZeroU32>,
+    /// Only for an array.
+    pub(crate) records: BTreeMap<WorkerId, Record>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct FailedTries {
     /// The number of the last run.
     pub(crate) attempt: u32,
     pub(crate) failures: u32,
+    /// How many of the runs never started.
+    pub(crate) returned: u32,
+    /// The last workers on which it has failed, the latest first.
+    pub(crate) failed_on: [Option<WorkerId>; 3],
+    /// Until this time of the monotonic clock, it waits for another worker.
+    pub(crate) avoids_until_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,6 +119,8 @@ impl Task {
             Some((state, _)) if *state == TaskState::Cancelled || history.succeeded + history.failed < self.total => {
                 *state
             }
+            // A rerun of chosen items has left out others, which have no result.
+            None if history.failed == 0 && history.succeeded < self.total => TaskState::Cancelled,
             _ => by_results,
         })
     }

@@ -84,8 +84,9 @@ impl Queue {
                         .get(&id)
                         .and_then(|task| task.history.as_ref())
                         .is_some_and(|history| history.next > 0);
-                    let before = if has_begun { "it had succeeded" } else { "it began" };
-                    self.end(id, TaskState::Expired, &format!("its deadline passed before {before}").into());
+                    if !has_begun {
+                        self.end(id, TaskState::Expired, &"its deadline passed before it began".into());
+                    }
                 }
             }
         }

@@ -99,6 +99,13 @@ impl Queue {
         self.workers.get(&id).is_some_and(|worker| worker.attach.by == by && worker.runs.contains(&run))
     }
 
+    /// How many earlier runs of a running item never started.
+    pub fn returned_before(&self, run: RunId) -> u32 {
+        let history = self.tasks.get(&run.task).and_then(|task| task.history.as_ref());
+        let lease = history.and_then(|history| history.running.get(&u32::try_from(run.item).ok()?));
+        lease.map_or(0, |lease| lease.tried.returned)
+    }
+
     /// Active workers. One that is detaching is included until its runs have ended.
     pub fn workers(&self) -> impl Iterator<Item = (WorkerId, &Attach)> {
         let works = |worker: &Worker| worker.takes_work() || !worker.is_gone && !worker.runs.is_empty();

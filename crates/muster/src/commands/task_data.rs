@@ -30,5 +30,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let direction = if args.verb == "fetch" { Direction::Fetch } else { Direction::Store };
-    task_data::run(direction, args.cache.0, KEYSTONE, context).await
+    let (status, shared_files) = task_data::run(direction, args.cache.0, KEYSTONE, context).await?;
+    context.printer.raw(&serde_json::to_vec(&shared_files).map_err(anyhow::Error::from)?);
+    Ok(status)
 }

@@ -74,6 +74,13 @@ fn the_commands_of_the_guide_to_tasks_work() {
 }
 
 #[test]
+fn the_commands_of_the_guide_to_sweeps_work() {
+    let temporary = tempfile::tempdir().unwrap();
+    let sandbox = new_sandbox().with_variable("TMPDIR", temporary.path().display().to_string());
+    assert!(follow("docs/guides/sweeps.md", &sandbox) > 2);
+}
+
+#[test]
 fn the_commands_of_the_guide_to_membership_work() {
     require_nodes();
     assert!(follow("docs/guides/members.md", &new_sandbox()) > 4);

@@ -12,6 +12,7 @@ mod machines;
 mod model;
 mod nodes;
 mod recipe;
+mod sweep;
 mod systems;
 mod tasks;
 mod transfers;

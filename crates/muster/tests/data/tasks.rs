@@ -68,3 +68,56 @@ fn a_container_has_its_inputs_and_outputs_in_its_working_folder() {
     worker.kill();
     controller.kill();
 }
+
+/// Runs a script beside a controller and a worker.
+fn with_queue(script: &str) {
+    let temporary = tempfile::tempdir().unwrap();
+    let lab = Lab::of(Lab::new().sandbox.with_variable("TMPDIR", temporary.path().display().to_string()));
+    let (controller, worker) = (lab.serve(&[]), lab.start("worker --cpus 1"));
+    lab.script(&format!("run() {{ muster task submit --wait \"$@\"; }}; HERE=file://$PWD\n{script}"));
+    worker.kill();
+    controller.kill();
+}
+
+#[test]
+fn runs_in_a_given_folder_neither_overwrite_its_files_nor_store_old_ones() {
+    with_queue(
+        r#"mkdir scratch; echo 1 >a; echo 2 >b; echo mine >scratch/own
+        exits 64 run --array 1-2 --cwd $PWD/scratch --output "result:$HERE/{{.}}" -- true; says 'would both write'
+        exits 1 run --cwd $PWD/scratch --input $HERE/a:own -- true; says 'would overwrite'; same mine $(cat scratch/own)
+        run --cwd $PWD/scratch --input $HERE/a:sample --output result:$HERE/stored -- cp sample result
+        echo 33 >a; same 33 $(run --cwd $PWD/scratch --input $HERE/a:sample -- cat sample)
+        exits 1 run --cwd $PWD/scratch --input $HERE/b:sample -- true; says 'would overwrite'
+        exits 74 run --cwd $PWD/scratch --output result:$HERE/later -- true; test ! -e later
+        exits 0 muster task explain last; says 'older than this run'"#,
+    );
+}
+
+#[test]
+fn an_array_fails_if_its_script_changes_or_its_items_overwrite_each_other() {
+    with_queue(
+        r"printf '#!/bin/sh\necho true >>%s/script\n' $PWD >script
+        exits 1 run --array 1-2 --input $HERE/script -- ./script; says '^1.2 .*script has changed since item 1 read it'
+        run --array 1-2 --output out:$HERE/merged -- sh -c 'mkdir out; echo same >out/README; echo {{.}} >out/{{.}}'
+        exits 1 run --array 1-2 --output out:$HERE/merged -- sh -c 'mkdir out; echo {{.}} >out/result'
+        says 'overwritten .*merged/result, which item 1 had stored'",
+    );
+}
+
+#[test]
+fn logs_keep_their_order_and_earlier_attempts_and_items_name_their_errors() {
+    with_queue(
+        r#"printf '=1+1\r\n\r\nliver\r\n' >list
+        exits 1 run --each-line list --env 'ORGAN={{.}}' --input list -- sh -c '
+            seq 60000; sleep 0.2; echo middle >&2; sleep 0.2; echo $MUSTER_ATTEMPT; sleep 0.2; echo "no $ORGAN" >&2; false'
+        says '^1.2 (liver) on .* exited with code 1: no liver$'
+        exits 0 muster task items 1 --csv; says "^1,\"'=1+1\",\"failed\""
+        muster task rerun 1.2; exits 1 muster task wait 1
+        same '60000 middle 2 no liver' "$(muster task logs 1.2 2>&1 | tail -n 5 | head -n 4 | xargs)"
+        same 1 "$(muster task logs 1.2 --attempt 1 | tail -n 1)"
+        exits 0 muster task show 1.2; says 'value  *liver'; says 'earlier  *attempt 1: it exited with code 1'
+        echo '{"command": ["pwd"], "memory": "100M", "retry": 2}' >tasks; same $PWD $(run --file tasks)
+        same 'failed success failed' "$(for task in 1 2 3; do muster task status $task; done | xargs)"
+        mkdir folder; mv list folder; muster copy folder twin; diff -r folder twin"#,
+    );
+}

@@ -388,7 +388,7 @@ mod tests {
         let slot = Slot::new(Arc::new(Shared::new(BTreeMap::new(), None).unwrap()), 0).unwrap();
         let (run_queue, stop_signal) = (RunQueue::new(total, CancellationToken::new()), slot.stop_signal());
         let run = |number| RunId { task: TaskId(1), item: number, attempt: 1 };
-        let runs = (0..3).map(|number| Run { id: run(number), reply: 1, value: None }).collect();
+        let runs = (0..3).map(|number| Run { id: run(number), reply: 1, value: None, returned: 0 }).collect();
         run_queue.process_reply(Reply {
             number: 1,
             tasks: vec![(TaskId(1), Arc::default())],
@@ -415,7 +415,7 @@ mod tests {
         let run_queue = RunQueue::new(Resources { cpu_milli: 4000, ..Resources::default() }, drain.clone());
         let reply = |item| Reply {
             tasks: vec![(TaskId(1), Arc::default())],
-            runs: vec![Run { id: RunId { task: TaskId(1), item, attempt: 1 }, reply: 1, value: None }],
+            runs: vec![Run { id: RunId { task: TaskId(1), item, attempt: 1 }, reply: 1, value: None, returned: 0 }],
             ..Reply::default()
         };
         assert!(run_queue.process_reply(reply(0)));

@@ -158,7 +158,7 @@ impl State {
         }
         self.number += 1;
         let runs: Vec<Run> =
-            self.unseen.iter().map(|(reply, run)| Run { id: *run, reply: *reply, value: None }).collect();
+            self.unseen.iter().map(|(reply, run)| Run { id: *run, reply: *reply, value: None, returned: 0 }).collect();
         let tasks = runs.iter().map(|run| (run.id.task, Arc::clone(&self.tasks[&run.id.task]))).collect();
         Some(Reply { number: self.number, tasks, runs, stop: std::mem::take(&mut self.stops) })
     }

@@ -38,6 +38,8 @@ pub type OnNotice = Arc<dyn Fn(Notice) + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
+    /// The worker cannot limit the memory of runs outside of containers.
+    NoMemoryLimit,
     /// The task queue cannot be reached; the worker keeps trying.
     NoQueue {
         error: String,
@@ -89,8 +91,12 @@ impl Worker {
 
     /// Works until it is stopped. When this returns, no process of a run is left.
     pub async fn run(self, stops: Stops) -> Result<(), WorkerError> {
-        let Config { hello, environment, containers, user, lease: leased, tell } = self.config;
+        let Config { mut hello, environment, containers, user, lease: leased, tell } = self.config;
         let shared = Shared::new(environment, containers).map_err(WorkerError::Executor)?.with_user(user);
+        hello.enforces_memory = shared.enforces_memory();
+        if !hello.enforces_memory {
+            tell(Notice::NoMemoryLimit);
+        }
         let run_queue = Arc::new(RunQueue::new(hello.total.clone(), stops.drain.clone()));
         let outbox = Arc::new(Outbox::default());
         let slots = Arc::new(Slots::new(Arc::clone(&run_queue), Arc::clone(&outbox), Arc::new(shared)));

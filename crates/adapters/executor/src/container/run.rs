@@ -152,7 +152,7 @@ async fn follow(
     }
     let look = Call::get("inspect a container", format!("/containers/{id}/json"));
     let State { exit_code, out_of_memory } = engine.ask::<Inspected>(look).await?.state;
-    Ok(if out_of_memory && exit_code != 0 { Outcome::OutOfMemory } else { Outcome::Exited { code: exit_code } })
+    Ok(if out_of_memory { Outcome::OutOfMemory } else { Outcome::Exited { code: exit_code } })
 }
 
 /// Returns when the container has exited; with the outcome if it was stopped from here.
@@ -285,7 +285,7 @@ fn document(order: &ContainerRun<'_>) -> Value {
         document["WorkingDir"] = json!(directory);
     }
     if let Some(folder) = order.mount {
-        let inside = crate::data::mount_point(order.spec);
+        let inside = crate::run_folder::mount_point(order.spec);
         document["WorkingDir"] = json!(inside);
         document["HostConfig"]["Binds"] = json!([format!("{}:{inside}:Z", folder.display())]);
     }

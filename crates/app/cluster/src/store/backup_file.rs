@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
-use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
+use muster_queue_sql::{QUEUE, QUEUE_FILE, UNMIGRATED_QUEUE, has_entries};
 use muster_sql::{Connection, Key, Server};
 use muster_store::{Documents, Durability, StoreError};
 use muster_store_sql::migrations::earlier_records;
@@ -85,8 +85,9 @@ pub(crate) fn export(server: &Server, records: &Path, queue: Option<&Path>) -> R
     let queue = queue.filter(|_| has_queue);
     let missing = source.earlier_version(&RECORDS)?.map_or(0, |applied| RECORDS.postgres.len() - applied);
     let same_format = earlier_records(missing);
+    let queue_format = if source.earlier_version(&QUEUE)?.is_some() { &UNMIGRATED_QUEUE } else { &QUEUE };
     source.begin_snapshot()?;
-    for (schema, path) in [(&same_format, records)].into_iter().chain(queue.map(|queue| (&QUEUE, queue))) {
+    for (schema, path) in [(&same_format, records)].into_iter().chain(queue.map(|queue| (queue_format, queue))) {
         let file = Connection::open(path, schema)?;
         file.transaction(Durability::ProcessCrash, || schema.copy(&source, &file))?;
     }

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_server::tasks::TaskReader;
 use muster_task::TaskSpec;
+use muster_types::text::without_mark;
 
 pub(super) struct TaskFile {
     name: String,
@@ -53,8 +55,8 @@ impl TaskFile {
                 return Ok(None);
             }
         }
-        let spec: TaskSpec = serde_json::from_str(line.trim()).map_err(|error| self.failed(&error))?;
-        spec.check().map_err(|error| self.failed(&error))?;
+        let spec = TaskReader::default().one(without_mark(line.as_bytes())).map_err(|error| self.failed(&error))?;
+        spec.check().and_then(|()| spec.check_items()).map_err(|error| self.failed(&error))?;
         Ok(Some(spec))
     }
 

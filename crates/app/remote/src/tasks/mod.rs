@@ -3,6 +3,7 @@
 pub mod change;
 mod file;
 pub mod output;
+pub mod sent_files;
 pub mod state;
 pub mod submit;
 pub mod wait;
@@ -13,7 +14,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_stdx::Backoff;
-use muster_task::{Items, RunView, TaskId, TaskSet, TaskView};
+use muster_task::{ItemPage, Items, RunView, TaskId, TaskSet, TaskView};
 use muster_transport::{ControllerClient, TransportError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -79,6 +80,11 @@ impl Client {
         let runs: Vec<RunView> = self.get(&format!("/api/v1/tasks/{}/runs?from={item}&limit=1", task.id)).await?;
         Ok(runs.into_iter().find(|run| run.run.item == item))
     }
+
+    /// `query` selects the page, as in `from=0&limit=10`.
+    pub async fn items(&self, task: TaskId, query: &str) -> Result<ItemPage, Failure> {
+        self.get(&format!("/api/v1/tasks/{task}/items?{query}")).await
+    }
 }
 
 fn is_away(error: &TransportError) -> bool {
@@ -142,12 +148,12 @@ fn index_of(task: &TaskView, item: i64) -> Result<u64, Failure> {
     let Some(counts) = task.items else {
         return Err(Failure::usage(format!("task {} is not an array", task.id), "give only the task number"));
     };
-    let (first, last, step) = match task.spec.items {
-        Some(Items::Range { first, last, step }) => (first, last, i64::from(step).max(1)),
-        _ => (1, i64::try_from(counts.total).unwrap_or(i64::MAX), 1),
-    };
-    let is_there = (first..=last).contains(&item) && (item - first) % step == 0;
-    is_there.then(|| ((item - first) / step).unsigned_abs()).ok_or_else(|| {
+    // A view has no values of a list, whose items are numbered from 1.
+    let positions = || Items::range(1, i64::try_from(counts.total).unwrap_or(i64::MAX), 1);
+    let items = task.spec.items.clone().unwrap_or_else(positions);
+    items.index_of(item).ok_or_else(|| {
+        let (first, last) = (items.number(0), items.number(counts.total - 1));
+        let step = items.number(1).saturating_sub(first);
         let every = if step > 1 { format!(", every {step}th") } else { String::new() };
         Failure::usage(
             format!("task {} has no item {item}", task.id),

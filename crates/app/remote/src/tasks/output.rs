@@ -17,6 +17,16 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// Maximum number of consecutive connections without any data.
 const SILENT_MAX: u32 = 5;
 
+/// The output that is wanted.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Selection {
+    /// The index of an item; `None` for all.
+    pub item: Option<u64>,
+    /// `None` for the last attempt.
+    pub attempt: Option<u32>,
+    pub follow: bool,
+}
+
 /// The output that was already passed on, so that following continues there after a restart of the controller.
 #[derive(Default)]
 struct Shown {
@@ -47,14 +57,14 @@ impl Shown {
 /// Passes on the output until it ends, or until `on_output` returns false. Continues after a restart of the controller.
 pub async fn read(
     task: &TaskView,
-    item: Option<u64>,
-    follow: bool,
+    Selection { item, attempt, follow }: Selection,
     on_output: impl Fn(RunId, Stream, Output) -> Result<bool, Failure>,
     client: &Client,
     context: &Context,
 ) -> Result<(), Failure> {
     let item = item.map_or_else(String::new, |item| format!("&item={item}"));
-    let path = format!("/api/v1/tasks/{}/logs?follow={follow}{item}", task.id);
+    let attempt = attempt.map_or_else(String::new, |attempt| format!("&attempt={attempt}"));
+    let path = format!("/api/v1/tasks/{}/logs?follow={follow}{item}{attempt}", task.id);
     let mut shown = Shown::default();
     let mut is_told = false;
     let mut silent = 0;

@@ -1,7 +1,7 @@
 //! Explains the state of tasks in words.
 
 use muster_app::units::age;
-use muster_task::{RunView, TaskState, TaskView};
+use muster_task::{Outcome, RunView, TaskState, TaskView};
 use muster_types::OneLine;
 
 /// The state of a task, with an explanation.
@@ -16,7 +16,8 @@ pub fn sentence(task: &TaskView) -> String {
 
 /// An explanation that can follow a colon.
 pub fn why(task: &TaskView) -> String {
-    let ended = || task.outcome.as_ref().map(|outcome| format!("it {outcome}"));
+    let outcome = task.outcome.as_ref().map(|outcome| with_error(outcome, task.error.as_deref()));
+    let ended = || outcome.as_ref().map(|outcome| format!("it {outcome}"));
     match task.state {
         TaskState::Waiting => {
             let failed = ended()
@@ -30,8 +31,8 @@ pub fn why(task: &TaskView) -> String {
             (None, None) => "it is about to end".to_owned(),
         },
         TaskState::Failed if task.items.is_some() => {
-            let outcome = task.outcome.as_ref().map(ToString::to_string).unwrap_or_default();
-            format!("{}; the first failed item {outcome}", items(task))
+            let stopped = task.reason.as_ref().map_or_else(String::new, |reason| format!("; {reason}"));
+            format!("{}{stopped}; the first failed item {}", items(task), outcome.as_deref().unwrap_or_default())
         }
         TaskState::Succeeded => match (&task.worker, task.items) {
             (Some(worker), None) => format!("on {worker}, attempt {}", task.attempts),
@@ -41,11 +42,17 @@ pub fn why(task: &TaskView) -> String {
     }
 }
 
+/// A phrase that follows "it", with the last line of the run's errors.
+pub fn with_error(outcome: &Outcome, error: Option<&str>) -> String {
+    error.map_or_else(|| outcome.to_string(), |error| format!("{outcome}: {error}"))
+}
+
 /// Describes the run of one item.
 pub fn describe_run(run: &RunView) -> String {
+    let error = run.details.error.as_ref().map_or_else(String::new, |error| format!(": {error}"));
     match &run.outcome {
-        Some(outcome) if run.is_over => format!("it {outcome}, on {}", run.worker),
-        Some(outcome) => format!("it {outcome}, and will be retried"),
+        Some(outcome) if run.is_over => format!("it {outcome}, on {}{error}", run.worker),
+        Some(outcome) => format!("it {outcome}, and will be retried{error}"),
         None => format!("it has been running on {} for {}", run.worker, age(run.started_at)),
     }
 }

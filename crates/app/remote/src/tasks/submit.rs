@@ -13,14 +13,20 @@ use super::file::TaskFile;
 /// Tasks from a file that are sent in one request; each request is accepted completely or not at all.
 const REQUEST_TASKS: usize = 10_000;
 
-pub async fn submit(spec: &TaskSpec, client: &Client, context: &Context) -> Result<TaskSet, Failure> {
+pub async fn submit(mut spec: TaskSpec, client: &Client, context: &Context) -> Result<TaskSet, Failure> {
     for file in spec.outputs.iter().filter(|file| spec.count() > 1 && file.is_shared(file.url.ends_with('/'))) {
         context.reporter.warning(&format!(
             "all runs store `{}` at one URL: folders are merged, and a file is refused; write `{{{{.}}}}` in the URL",
             file.path
         ));
     }
-    let accepted: Tasks = client.post("/api/v1/tasks", spec).await?;
+    if !spec.files.is_empty() && spec.outputs.is_empty() {
+        context
+            .reporter
+            .notice("Each run gets a new folder, which is removed after its success; `--output` stores its files");
+    }
+    add_current_folder(&mut spec);
+    let accepted: Tasks = client.post("/api/v1/tasks", &spec).await?;
     Ok(accepted.ids)
 }
 
@@ -29,14 +35,22 @@ pub async fn submit_file(path: &Path, client: &Client) -> Result<TaskSet, Failur
     let mut ids = TaskSet::default();
     let mut file = TaskFile::open(path)?;
     loop {
-        let part = file.next(REQUEST_TASKS).map_err(|failure| partly(failure, &ids))?;
+        let mut part = file.next(REQUEST_TASKS).map_err(|failure| partly(failure, &ids))?;
         if part.is_empty() {
             break;
         }
+        part.iter_mut().for_each(add_current_folder);
         let accepted: Result<Tasks, Failure> = client.post("/api/v1/tasks", &part).await;
         ids.extend(accepted.map_err(|failure| partly(failure, &ids))?.ids.iter());
     }
     Ok(ids)
+}
+
+/// A task without a folder runs in the current one, if its worker has it.
+fn add_current_folder(spec: &mut TaskSpec) {
+    if spec.directory.is_none() && spec.submitted_from.is_none() {
+        spec.submitted_from = std::env::current_dir().ok().and_then(|folder| folder.to_str().map(str::to_owned));
+    }
 }
 
 /// Reads a file of the same format that has exactly one task.

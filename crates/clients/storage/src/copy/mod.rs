@@ -26,7 +26,9 @@ use job::Job;
 pub(crate) use journal::abort_all;
 use stage::StageRun;
 
-const FAILURES_LISTED_MAX: usize = 100;
+const FAILURES_LISTED_MAX: usize = 100_000;
+/// A target that refuses to be listed, and then refuses this many files and accepts none, is not tried further.
+const DENIALS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -71,7 +73,7 @@ pub struct Report {
     /// Objects that were copied, but have no checksum to compare with.
     #[serde(default)]
     pub unverified: u64,
-    /// The first hundred reasons for that. After an error of a whole server, further files are not tried.
+    /// The reasons for that, at most 100,000. After an error of a whole server, further files are not tried.
     pub failures: Vec<FileFailure>,
     /// Sockets, devices, links that lead to no file, and empty folders that the target cannot hold, which end with a slash.
     pub skipped: Vec<String>,
@@ -252,7 +254,7 @@ impl Copier<'_> {
     fn fail(&self, error: StorageError) {
         let is_locked_out = self.is_denied && error.kind == ErrorKind::Denied && {
             let report = self.report.lock();
-            report.files == 0 && report.failures.len() >= FAILURES_LISTED_MAX
+            report.files == 0 && report.failures.len() >= DENIALS_MAX
         };
         // Files that are under way fail for the same reason.
         if (error.ends_copy() || is_locked_out) && self.end.lock().replace(error.clone()).is_some() {

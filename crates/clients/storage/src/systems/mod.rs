@@ -31,7 +31,7 @@ pub(crate) fn open(location: &Location, access: &Access, connector: &Connector) 
         Server::S3 { endpoint, profile } => Arc::new(s3::S3::new(endpoint.as_deref(), profile.as_deref(), access)?),
         Server::Swift { cloud } => Arc::new(swift::Swift::new(cloud.clone(), access, connector.keystone)),
         Server::Sftp { host, route } => Arc::new(sftp::Sftp::new((host, *route), &location.path, access, connector)?),
-        Server::Web { .. } => Arc::new(web::Web::new(location, access, &connector.folder)?),
+        Server::Web { .. } => Arc::new(web::Web::new(location, access, connector)?),
         #[cfg(feature = "opendal")]
         Server::Optional { service, .. } if access.login.is_none() => {
             Arc::new(opendal::OpenDal::new(service, &location.path, access, &connector.folder)?)

@@ -1,19 +1,43 @@
 //! Fetches the inputs of tasks through a cache on their node, and stores their outputs.
 
 mod container_links;
+mod placement;
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use futures_util::TryStreamExt as _;
 use muster_aws::sha256_hex;
 use muster_stdx::{FileLock, LockMode, append_private, create_private_dir};
 use muster_types::Timestamp;
 
 pub use self::container_links::ContainerFolder;
+pub use self::placement::{InputTarget, files_below};
 use crate::copy::abort_all;
 use crate::{Connector, CopyOptions, Entry, Excludes, Kind, Result, StoragePath, copy};
+
+/// A file of one item up to this size is not worth an entry of the cache.
+const UNCACHED_BYTES_MAX: u64 = 1 << 20;
+
+/// Which runs use an input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InputUse {
+    OneItem,
+    /// All items of an array, which must agree on its content.
+    AllItems,
+    Other,
+}
+
+/// The result of fetching an input.
+#[derive(Debug, Default)]
+pub struct Fetched {
+    /// What is neither a file nor a folder.
+    pub skipped: Vec<String>,
+    /// A checksum of the content, for an input of all items.
+    pub digest: Option<String>,
+}
 
 /// A folder with an entry for each version of an input: `HASH/data`, and the time of its last use.
 pub struct InputCache {
@@ -61,21 +85,36 @@ fn hash(source: &StoragePath, entries: &[Entry]) -> Option<String> {
     Some(sha256_hex(entries.iter().map(line).collect::<Option<Vec<_>>>()?.join("\n").as_bytes()))
 }
 
-/// A task may change its copy, so it gets no link. File systems that can share the blocks do so.
-fn duplicate(from: &Path, to: &Path) -> io::Result<()> {
-    if !from.is_dir() {
-        to.parent().map_or(Ok(()), fs_err::create_dir_all)?;
-        return fs_err::copy(from, to).map(drop);
+/// The checksum of an entry of the cache, which is computed once.
+fn digest(folder: &Path) -> io::Result<String> {
+    if let Ok(known) = fs_err::read_to_string(folder.join("digest")) {
+        return Ok(known);
     }
-    fs_err::create_dir_all(to)?;
-    fs_err::read_dir(from)?
-        .try_for_each(|entry| entry.and_then(|entry| duplicate(&entry.path(), &to.join(entry.file_name()))))
+    let line = |(path, name): (PathBuf, String)| Ok(format!("{name:?} {}\n", crate::local::md5(&path)?));
+    let lines = files_below(&folder.join("data"))?.into_iter().map(line).collect::<io::Result<String>>()?;
+    let digest = sha256_hex(lines.as_bytes());
+    muster_stdx::write_atomic(&folder.join("digest"), digest.as_bytes(), 0o600)?;
+    Ok(digest)
+}
+
+async fn download(source: &StoragePath, entry: &Entry, to: &Path) -> Result<()> {
+    to.parent().map_or(Ok(()), fs_err::create_dir_all)?;
+    let (_, mut content) = source.stream(entry).await?;
+    let mut file = fs_err::File::create(to)?;
+    while let Some(piece) = content.try_next().await? {
+        file.write_all(&piece)?;
+    }
+    Ok(placement::allow_execution(to)?)
 }
 
 impl InputCache {
-    /// Asks the source for its version each time, which also checks that the task may read it. Returns what it has skipped.
-    pub async fn fetch(&self, source: &StoragePath, to: &Path) -> Result<Vec<String>> {
+    /// Asks the source for its version each time, which also checks that the task may read it.
+    pub async fn fetch(&self, source: &StoragePath, target: InputTarget<'_>, used_by: InputUse) -> Result<Fetched> {
         let entry = source.stat().await?;
+        let is_small = entry.kind == Kind::File && entry.size.is_some_and(|size| size <= UNCACHED_BYTES_MAX);
+        if let (InputTarget::Own(to), InputUse::OneItem, true) = (target, used_by, is_small) {
+            return Box::pin(download(source, &entry, to)).await.map(|()| Fetched::default());
+        }
         let mut entries = if entry.is_folder() { source.walk().await? } else { Vec::new() };
         entries.push(Entry { name: String::new(), ..entry });
         let hash = hash(source, &entries).unwrap_or_else(|| hex::encode(rand::random::<[u8; 32]>()));
@@ -86,15 +125,18 @@ impl InputCache {
             let (new, journals) = (folder.join("new"), folder.join("uploads"));
             create_private_dir(&journals)?;
             lock.set_len(0)?;
-            io::Write::write_all(&mut &*lock, size.to_string().as_bytes())?;
+            (&*lock).write_all(size.to_string().as_bytes())?;
             let (sources, target) = ([source.clone()], here(&new, &source.connector)?);
             Box::pin(copy(&sources, &target, &CopyOptions::default(), &journals, "")).await?.complete()?;
             fs_err::rename(new, folder.join("data"))?;
         }
         lock.set_modified(SystemTime::now())?;
-        duplicate(&folder.join("data"), to)?;
+        placement::place(&folder.join("data"), target, &source.location.to_string())?;
         let skipped = entries.iter().filter(|entry| ![Kind::File, Kind::Folder].contains(&entry.kind));
-        Ok(skipped.map(|entry| source.join(&entry.name).location.to_string()).collect())
+        Ok(Fetched {
+            skipped: skipped.map(|entry| source.join(&entry.name).location.to_string()).collect(),
+            digest: (used_by == InputUse::AllItems).then(|| digest(&folder)).transpose()?,
+        })
     }
 
     /// Waits for other tasks that use this entry. The file contains the entry's size.

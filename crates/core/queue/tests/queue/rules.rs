@@ -105,7 +105,7 @@ fn priority_comes_first_and_age_outweighs_it() {
 fn a_million_items_are_one_record() {
     let mut bench = Bench::new();
     let last = 1_000_000;
-    let id = bench.submit(|spec| spec.items = Some(Items::Range { first: 1, last, step: 1 }));
+    let id = bench.submit(|spec| spec.items = Some(Items::range(1, last, 1)));
     assert_eq!(bench.queue.len(), 1);
     let worker = bench.worker(2);
     let runs = bench.next(worker, 2);
@@ -204,7 +204,7 @@ fn limits_are_shared_by_name() {
 
     let mut bench = Bench::new();
     bench.submit(|spec| {
-        spec.items = Some(Items::Range { first: 1, last: 100, step: 1 });
+        spec.items = Some(Items::range(1, 100, 1));
         spec.limit = limit(None, Some(10));
     });
     let worker = bench.worker(100);
@@ -296,7 +296,7 @@ fn a_task_that_no_worker_can_run_says_why() {
 #[test]
 fn the_end_is_forecast() {
     let mut bench = Bench::new();
-    bench.submit(|spec| spec.items = Some(Items::Range { first: 1, last: 101, step: 1 }));
+    bench.submit(|spec| spec.items = Some(Items::range(1, 101, 1)));
     assert_eq!(bench.queue.forecast(None).seconds(1.0), None);
     let worker = bench.worker(1);
     let run = bench.next(worker, 1)[0];
@@ -384,7 +384,7 @@ fn only_what_a_worker_could_do_now_is_work_for_it() {
     let total = Resources { cpu_milli: 2000, ..Resources::default() };
     let like = [Attach { total, ..Attach::default() }];
     assert_eq!(bench.queue.load(bench.now, &like).items, 0);
-    bench.submit(|spec| spec.items = Some(Items::Range { first: 1, last: 9, step: 1 }));
+    bench.submit(|spec| spec.items = Some(Items::range(1, 9, 1)));
     assert_eq!(bench.queue.load(bench.now, &like).items, 9);
     bench.pass(60_000);
     assert_eq!(bench.queue.load(bench.now, &like).items, 10);
@@ -426,4 +426,101 @@ fn a_wrong_zone_is_named_as_the_mistake() {
     for text in ["0 25 * * * UTC", "0 0 8 * * 1", "0 8 * PST"] {
         assert!(error(text).contains("is not a valid schedule"), "{text}");
     }
+}
+
+/// Runs an array on a worker that fails at once, and on one that needs a step for each item. Returns the failures of the first.
+fn sweep_with_a_broken_worker(failure: &Outcome, retry: Vec<RetryRule>) -> (usize, TaskState) {
+    let mut bench = Bench::new();
+    bench.submit(|spec| (spec.items, spec.retry) = (Some(Items::range(1, 40, 1)), retry));
+    let (broken, healthy) = (bench.worker(1), bench.worker(1));
+    let mut failures = 0;
+    while bench.over.is_empty() {
+        // It asks for many runs, as a worker does whose runs are short.
+        while let runs @ [_, ..] = &bench.next(broken, 100)[..] {
+            failures += runs.len();
+            for run in runs {
+                bench.end(broken, *run, failure.clone());
+            }
+        }
+        for run in bench.next(healthy, 1) {
+            bench.end(healthy, run, OK);
+        }
+        bench.pass(1000);
+    }
+    (failures, bench.over[0].1)
+}
+
+#[test]
+fn a_worker_that_fails_every_item_is_taken_off_and_retries_go_elsewhere() {
+    let (missing, exited) = (Outcome::NotStarted { message: String::new() }, Outcome::Exited { code: 127 });
+    let rule = |text: &str| vec![text.parse().unwrap()];
+    assert_eq!(sweep_with_a_broken_worker(&missing, Vec::new()), (3, TaskState::Succeeded));
+    assert_eq!(sweep_with_a_broken_worker(&missing, rule("start=0")), (3, TaskState::Failed));
+    assert_eq!(sweep_with_a_broken_worker(&exited, rule("1")), (3, TaskState::Succeeded));
+    assert_eq!(sweep_with_a_broken_worker(&exited, Vec::new()), (3, TaskState::Failed));
+}
+
+#[test]
+fn a_worker_that_is_taken_off_runs_other_tasks_and_gets_another_chance() {
+    let mut bench = Bench::new();
+    let array = bench.submit(|spec| spec.items = Some(Items::range(1, 40, 1)));
+    let (unlucky, other) = (bench.worker(3), bench.worker(1));
+    bench.next(other, 1);
+    for run in bench.next(unlucky, 3) {
+        bench.end(unlucky, run, Outcome::Exited { code: 1 });
+    }
+    assert_eq!(bench.explain(array), "it has failed on w, so only other workers run it");
+    let later = bench.submit(|_| ());
+    let mut runs = Vec::new();
+    for _ in 0..7 {
+        runs.extend(bench.next(unlucky, 3));
+        bench.next(other, 1);
+        bench.pass(50_000);
+    }
+    assert_eq!(ids(&runs), [later.0, array.0]);
+    bench.end(unlucky, runs[1], OK);
+    assert_eq!(ids(&bench.next(unlucky, 3)), [array.0; 2]);
+}
+
+#[test]
+fn an_array_that_fails_everywhere_ends_and_can_stop_early() {
+    for (most, expected) in [(0, 40), (5, 5)] {
+        let mut bench = Bench::new();
+        bench.submit(|spec| (spec.items, spec.max_failures) = (Some(Items::range(1, 40, 1)), most.try_into().ok()));
+        let mut failures = 0;
+        for worker in [bench.worker(1), bench.worker(1)].into_iter().cycle().take(100) {
+            for run in bench.next(worker, 1) {
+                bench.end(worker, run, Outcome::Exited { code: 1 });
+                failures += 1;
+            }
+        }
+        assert_eq!((failures, bench.over[0].1), (expected, TaskState::Failed));
+    }
+}
+
+#[test]
+fn an_array_that_has_started_does_not_expire() {
+    let mut bench = Bench::new();
+    let in_a_second = Timestamp::from_millisecond(START_MS + 1000).ok();
+    let id = bench.submit(|spec| (spec.items, spec.deadline) = (Some(Items::range(1, 2, 1)), in_a_second));
+    let worker = bench.worker(1);
+    for _ in 0..2 {
+        let run = bench.next(worker, 1)[0];
+        bench.pass(2000);
+        bench.end(worker, run, OK);
+    }
+    assert_eq!(bench.over, [(id, TaskState::Succeeded, None)]);
+}
+
+#[test]
+fn tasks_that_no_worker_can_run_are_neither_ahead_nor_forecast() {
+    let mut bench = Bench::new();
+    let worker = bench.worker(1);
+    bench.submit(|_| ());
+    bench.next(worker, 1);
+    bench.submit(|spec| spec.needs.gpus = 1);
+    let id = bench.submit(|_| ());
+    assert_eq!(bench.explain(id), "it is next; the one worker that could take it is busy");
+    let forecast = bench.queue.forecast(None);
+    assert_eq!((forecast.items, forecast.without_worker), (2, 1));
 }

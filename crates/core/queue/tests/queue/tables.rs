@@ -112,18 +112,18 @@ impl Tables {
             let succeeded = self.results(*id).filter(|outcome| outcome.is_success()).count() as u64;
             let failed = self.results(*id).filter(|outcome| outcome.failure().is_some()).count() as u64;
             let open = items.iter().filter_map(|((_, number), item)| match item.at {
-                At::Queue(at) => Some(StoredItem { item: *number, attempt: item.attempt, failures: item.failures, at }),
+                At::Queue(at) => {
+                    Some(StoredItem { item: *number, attempt: item.attempt, failures: item.failures, returned: 0, at })
+                }
                 At::Result(_) => None,
             });
             let stored = Stored {
-                id: *id,
-                spec: &row.spec,
-                accepted_ms: row.accepted_ms,
                 next: items.last().map_or(0, |((_, number), _)| number + 1),
                 succeeded,
                 failed,
                 items: open.collect(),
                 ending: row.ending.clone(),
+                ..Stored::new(*id, &row.spec, row.accepted_ms)
             };
             queue.restore(now, &stored, &mut |on| self.past(on));
         }

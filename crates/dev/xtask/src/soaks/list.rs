@@ -164,6 +164,14 @@ pub const SOAKS: &[Soak] = &[
         ),
     },
     Soak {
+        name: "takeover",
+        what: "Lets Ansible set up three used hosts with nginx, PostgreSQL, users and jobs of cron. A file with the same \
+               content takes them over, and then removes a person, a site and a job. `drift --unmanaged` must find changes \
+               by hand. A cluster of version 0.5 takes over what it declares when it is upgraded.",
+        sources: &[PROGRAM, HOSTS, &["crates/muster/tests/ssh_hosts"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["takeover::"]).with_released("0feac4ab")),
+    },
+    Soak {
         name: "bootstrap",
         what: "Lets version 0.5 create clusters of used hosts and of sandbox nodes, and upgrades them with `up` and with a \
                controller: with an edit, with a service, with a host that was off, and with a new agent that fails.",
@@ -609,6 +617,14 @@ pub const SOAKS: &[Soak] = &[
             "--workspace --test controller --test cqueue",
             &["tasks::killed", "killed_servers", "a_cluster_of_the_recipe"],
         )),
+    },
+    Soak {
+        name: "sweep",
+        what: "Sweeps a script over 2,000 files with odd names, which are fetched from and stored in S3 and WebDAV. One of \
+               two workers lacks a program, and some items exceed their memory. After one rerun, every result must be \
+               right: once by commands, and once from Python. Also runs the guide to Snakemake.",
+        sources: &[CONTROLLER, TASKS, DATA, &["python", "docs/guides/snakemake.md"]],
+        work: Work::Tests(Tests::new("--workspace --test data", &["sweep::"])),
     },
     Soak {
         name: "controllers",

@@ -95,7 +95,14 @@ const RULES: &[Rule] = &[
     root(
         Data,
         "muster::data",
-        &["access::as_root", "dataavenue::", "answers::data_avenue", "systems::sftp", "systems::a_full_disk"],
+        &[
+            "access::as_root",
+            "dataavenue::",
+            "answers::data_avenue",
+            "sweep::",
+            "systems::sftp",
+            "systems::a_full_disk",
+        ],
     ),
     root(Tasks, "muster::cqueue", ALL),
     root(Tasks, "muster-broker", &["tests::"]),

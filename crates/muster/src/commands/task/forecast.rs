@@ -29,7 +29,7 @@ pub(super) struct ForecastArgs {
     queue: Option<QueueName>,
 }
 
-/// List the connected workers
+/// List the connected workers, with the limits that they enforce
 #[derive(Debug, clap::Args)]
 pub(super) struct WorkersArgs {}
 
@@ -92,8 +92,9 @@ pub(super) async fn forecast(
         context.printer.json(&ForecastResult { version: VERSION, forecast })?;
         return Ok(ExitStatus::DONE);
     }
-    let ForecastView { items, unknown, cpus, seconds, .. } = forecast;
+    let ForecastView { items, unknown, without_worker, cpus, seconds, .. } = forecast;
     context.printer.line(&match seconds {
+        _ if items == 0 && without_worker > 0 => "No tasks that a worker can run are waiting or running.".to_owned(),
         _ if items == 0 => "No tasks are waiting or running.".to_owned(),
         Some(seconds) => {
             let left = duration(std::time::Duration::from_secs_f64(seconds.clamp(0.0, 1e9)).as_millis());
@@ -107,6 +108,11 @@ pub(super) async fn forecast(
         None if cpus > 0.0 => format!("Queued: {items}. An estimate is possible after the first one has finished."),
         None => format!("Queued: {items}, but there are no workers: start one with `muster worker`, or use --cpus."),
     });
+    if without_worker > 0 {
+        context
+            .printer
+            .line(&format!("Not counted: {without_worker} that no worker can run; `muster task explain` says why."));
+    }
     Ok(ExitStatus::DONE)
 }
 
@@ -127,11 +133,21 @@ pub(super) async fn workers(_: WorkersArgs, client: &Client, context: &CommandCo
         let queues = if queues.is_empty() { "all".to_owned() } else { queues.join(",") };
         let memory = muster_types::ByteSize(total.memory_bytes).to_string();
         let cpus = total.cpus().to_string();
-        vec![worker.id.to_string(), attach.name.clone(), cpus, memory, total.gpus.to_string(), queues, labels.join(" ")]
+        let enforces = if attach.enforces_memory { "time,memory" } else { "time" }.to_owned();
+        vec![
+            worker.id.to_string(),
+            attach.name.clone(),
+            cpus,
+            memory,
+            total.gpus.to_string(),
+            enforces,
+            queues,
+            labels.join(" "),
+        ]
     });
     context.printer.line(&table(
         &context.printer,
-        &["WORKER", "NAME", "CPUS", "MEMORY", "GPUS", "QUEUES", "LABELS"],
+        &["WORKER", "NAME", "CPUS", "MEMORY", "GPUS", "ENFORCES", "QUEUES", "LABELS"],
         rows,
     ));
     Ok(ExitStatus::DONE)

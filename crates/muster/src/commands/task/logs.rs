@@ -4,14 +4,16 @@ use muster_app::document::VERSION;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
+use muster_console::output::printer::one_line;
+use muster_remote::tasks::output::Selection;
 use muster_remote::tasks::{Client, Target, output, parse_item};
 use muster_task::{LogEvent, Outcome, Output, Stream, TaskState, TaskView};
 
-use super::show::TaskDetails;
+use super::show::{TaskDetails, item_of};
 
 /// Print the output of a task; with -f, until it ends
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster task logs -f last\n  muster task logs 5.17")]
+#[command(after_help = "Examples:\n  muster task logs -f last\n  muster task logs 5.17 --attempt 1")]
 pub(super) struct LogsArgs {
     /// The task, or an item of an array
     #[arg(value_name = "TASK", value_parser = parse_item)]
@@ -19,6 +21,9 @@ pub(super) struct LogsArgs {
     /// Keep printing new output
     #[arg(short, long)]
     follow: bool,
+    /// The output of this attempt instead of the last
+    #[arg(long, value_name = "NUMBER", conflicts_with = "follow", value_parser = clap::value_parser!(u32).range(1..))]
+    attempt: Option<u32>,
 }
 
 /// Print the output of a task, and exit with its exit code
@@ -34,14 +39,16 @@ pub(super) struct ResultArgs {
 
 pub(super) async fn logs(args: LogsArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let (task, item) = args.task.find(client).await?;
-    logs_of(&task, item, args.follow, client, context).await?;
+    if args.attempt.is_some() && item.is_none() && task.items.is_some() {
+        return Err(Failure::usage("each item has its own attempts", format!("name one item, as in {}.1", task.id)));
+    }
+    logs_of(&task, Selection { item, attempt: args.attempt, follow: args.follow }, client, context).await?;
     Ok(ExitStatus::DONE)
 }
 
-async fn logs_of(
+pub(super) async fn logs_of(
     task: &TaskView,
-    item: Option<u64>,
-    follow: bool,
+    selection: Selection,
     client: &Client,
     context: &CommandContext,
 ) -> Result<(), Failure> {
@@ -56,7 +63,7 @@ async fn logs_of(
         }
         Ok(printer.is_read())
     };
-    output::read(task, item, follow, print, client, context).await
+    output::read(task, selection, print, client, context).await
 }
 
 pub(super) async fn result(args: ResultArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
@@ -84,12 +91,16 @@ pub(super) async fn show_result(
         ));
     }
     if context.printer.is_text() {
-        logs_of(&task, item, false, client, context).await?;
+        logs_of(&task, Selection { item, ..Selection::default() }, client, context).await?;
+        for note in run.as_ref().map_or(&task.notes, |run| &run.details.notes) {
+            context.printer.note(&format!("Task {}: {}", target.task, one_line(note)));
+        }
         if let Some(reason) = task.reason.as_ref().filter(|_| run.is_none()) {
             context.printer.note(&format!("Task {} was {}: {reason}", task.id, task.state.as_str()));
         }
     } else {
-        context.printer.json(&TaskDetails { version: VERSION, task: &task, run: run.as_ref() })?;
+        let item = item_of(&task, item, client).await?;
+        context.printer.json(&TaskDetails { version: VERSION, task: &task, item: item.as_ref(), run: run.as_ref() })?;
     }
     let outcome = run.and_then(|run| run.outcome);
     if let Some(outcome) = outcome.as_ref().filter(|outcome| !matches!(outcome, Outcome::Exited { .. })) {

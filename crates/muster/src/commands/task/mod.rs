@@ -2,6 +2,7 @@
 
 mod cancel_rerun;
 pub(crate) mod forecast;
+mod items;
 mod logs;
 pub(crate) mod schedule;
 pub(crate) mod show;
@@ -22,8 +23,8 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Queue programs and run them on workers: each runs once, and its result is kept
 ///
-/// Tasks are selected by their numbers: 5, or 1,3,5-8, or last for the newest. For `show`, `explain`, `logs` and `result`,
-/// 5.17 is one item of the array 5: the one with the number 17, or the 17th line of a file or value of a list.
+/// Tasks are selected by their numbers: 5, or 1,3,5-8, or last for the newest. For `show`, `explain`, `logs`, `result` and
+/// `rerun`, 5.17 is one item of the array 5: the one with the number 17, or the 17th value of a file or list.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster task submit -- convert scan.tif scan.png\n  muster task submit --array 1-100 -- ./step {{.}}\n  \
@@ -40,11 +41,14 @@ pub(crate) struct ChangedTasks<'a> {
     version: Version,
     ids: &'a TaskSet,
     count: u64,
+    /// Why a rerun has left out other tasks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    refused: Vec<String>,
 }
 
 impl<'a> ChangedTasks<'a> {
     fn new(ids: &'a TaskSet) -> Self {
-        Self { version: VERSION, ids, count: ids.count() }
+        Self { version: VERSION, ids, count: ids.count(), refused: Vec::new() }
     }
 }
 
@@ -53,12 +57,14 @@ enum Command {
     Submit(Box<submit::Args>),
     Ls(show::ListArgs),
     Show(show::ShowArgs),
+    Items(items::Args),
     Logs(logs::LogsArgs),
     Result(logs::ResultArgs),
     Wait(wait::Args),
     Cancel(cancel_rerun::CancelArgs),
     Rerun(cancel_rerun::RerunArgs),
     Explain(show::ExplainArgs),
+    Status(show::StatusArgs),
     Stats(forecast::StatsArgs),
     Forecast(forecast::ForecastArgs),
     Workers(forecast::WorkersArgs),
@@ -73,8 +79,9 @@ pub(crate) async fn newest(context: &CommandContext) -> Result<Vec<String>, Fail
 
 documents! {
     const DOCUMENTS:
-    "task-explain" => show::TaskExplanation,
+    "task-explain" | "task-status" => show::TaskExplanation,
     "task-forecast" => forecast::ForecastResult,
+    "task-items" => items::ItemList,
     "task-ls" => show::TaskList<'_>,
     "task-schedule-ls" => schedule::ScheduleList,
     "task-show" | "task-result" => show::TaskDetails<'_>,
@@ -97,12 +104,14 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         Command::Submit(args) => submit::run(*args, &client, context).await,
         Command::Ls(args) => show::list(args, &client, context).await,
         Command::Show(args) => show::show(args, &client, context).await,
+        Command::Items(args) => items::run(args, &client, context).await,
         Command::Logs(args) => logs::logs(args, &client, context).await,
         Command::Result(args) => logs::result(args, &client, context).await,
         Command::Wait(args) => wait::run(args, &client, context).await,
         Command::Cancel(args) => cancel_rerun::cancel(args, &client, context).await,
         Command::Rerun(args) => cancel_rerun::rerun(args, &client, context).await,
         Command::Explain(args) => show::explain(args, &client, context).await,
+        Command::Status(args) => show::status(args, &client, context).await,
         Command::Stats(args) => forecast::stats(args, &client, context).await,
         Command::Forecast(args) => forecast::forecast(args, &client, context).await,
         Command::Workers(args) => forecast::workers(args, &client, context).await,

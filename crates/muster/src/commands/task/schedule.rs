@@ -34,8 +34,8 @@ enum Command {
 
 /// Add a schedule, or change the one with this name
 ///
-/// It takes the options of `muster task submit`. `--delay` and `--deadline` count from each time at which it is due; files of
-/// arrays are read now.
+/// It takes the options of `muster task submit`. `--delay` and `--deadline` count from each time at which it is due; the files of
+/// arrays, and the inputs of this machine, are read now.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   muster task schedule add backup '30 2 * * *' -- /usr/local/bin/backup
@@ -108,8 +108,8 @@ impl AddArgs {
         let mut task = if let Some(path) = &task.file {
             single_task(path)?
         } else {
-            // The current time and folder mean nothing when the schedule is due.
-            TaskSpec { not_before: None, deadline: None, submitted_from: None, ..task.spec(client).await? }
+            // The current time means nothing when the schedule is due.
+            TaskSpec { not_before: None, deadline: None, ..task.spec(client).await? }
         };
         task.name.get_or_insert(schedule);
         Ok(ScheduleRequest { cron, overlap, delay_ms, deadline_ms, task })

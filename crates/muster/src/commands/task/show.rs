@@ -1,4 +1,4 @@
-//! `muster task ls`, `show` and `explain`: show tasks and their state.
+//! `muster task ls`, `show`, `explain` and `status`: show tasks and their state.
 
 use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
@@ -10,7 +10,7 @@ use muster_console::output::table::table;
 use muster_console::values::parse_duration;
 use muster_remote::tasks::state::{describe_run, items, sentence, why};
 use muster_remote::tasks::{Client, Target, parse_item, parse_selector};
-use muster_task::{QueueName, RunView, TaskId, TaskPage, TaskState, TaskView};
+use muster_task::{ItemView, QueueName, RunView, TaskId, TaskPage, TaskState, TaskView};
 use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -64,6 +64,17 @@ pub(super) struct ExplainArgs {
     task: Target,
 }
 
+/// Print `running`, `success` or `failed`, as workflow engines such as Snakemake expect
+///
+/// A task that waits counts as running. One that was cancelled, has expired or does not exist counts as failed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster task status 5")]
+pub(super) struct StatusArgs {
+    /// The task
+    #[arg(value_name = "TASK")]
+    task: TaskId,
+}
+
 /// A list of tasks, newest first.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TaskList<'a> {
@@ -78,6 +89,9 @@ pub(crate) struct TaskList<'a> {
 pub(crate) struct TaskDetails<'a> {
     pub(super) version: Version,
     pub(super) task: &'a TaskView,
+    /// The requested item of an array.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) item: Option<&'a ItemView>,
     /// Null if there is none; for an array, the run of the requested item.
     pub(super) run: Option<&'a RunView>,
 }
@@ -142,9 +156,10 @@ pub(super) async fn list(args: ListArgs, client: &Client, context: &CommandConte
 pub(super) async fn show(args: ShowArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let (task, item) = args.task.find(client).await?;
     let run = client.run(&task, item.unwrap_or(0)).await?;
+    let shown = item_of(&task, item, client).await?;
     let printer = &context.printer;
     if !printer.is_text() {
-        printer.json(&TaskDetails { version: VERSION, task: &task, run: run.as_ref() })?;
+        printer.json(&TaskDetails { version: VERSION, task: &task, item: shown.as_ref(), run: run.as_ref() })?;
         return Ok(ExitStatus::DONE);
     }
     let line = |name: &str, value: String| printer.line(&format!("{name:<11}{}", one_line(&value)));
@@ -163,9 +178,10 @@ pub(super) async fn show(args: ShowArgs, client: &Client, context: &CommandConte
     if let Some(number) = args.task.item {
         let how = run.as_ref().map_or_else(|| "it has not started".to_owned(), describe_run);
         line("item", format!("{number}: {how}"));
+        line("value", shown.and_then(|item| item.value).unwrap_or_default());
     }
     if let Some(run) = run.filter(|_| task.items.is_none() || item.is_some()) {
-        line("started", format!("{:.0} on {}, try {}", run.started_at, run.worker, run.run.attempt));
+        line("started", format!("{:.0} on {}, attempt {}", run.started_at, run.worker, run.attempt));
         if run.outcome.is_some() {
             let cpu = duration(u128::from(run.cpu_us / 1000));
             let memory = muster_types::ByteSize(run.memory_bytes_max);
@@ -175,7 +191,45 @@ pub(super) async fn show(args: ShowArgs, client: &Client, context: &CommandConte
             );
             line("output", format!("{} bytes, {} bytes of errors", run.stdout_bytes, run.stderr_bytes));
         }
+        run.details.folder.into_iter().for_each(|folder| line("folder", folder));
+        run.details.notes.into_iter().for_each(|note| line("note", note));
+        let path =
+            format!("/api/v1/tasks/{}/attempts?item={}&from={}", task.id, run.run.item, run.attempt.saturating_sub(19));
+        for earlier in client.get::<Vec<RunView>>(&path).await? {
+            line("earlier", format!("attempt {}: {}", earlier.attempt, describe_run(&earlier)));
+        }
+    } else {
+        task.notes.iter().for_each(|note| line("note", note.clone()));
     }
+    Ok(ExitStatus::DONE)
+}
+
+pub(super) async fn item_of(task: &TaskView, index: Option<u64>, client: &Client) -> Result<Option<ItemView>, Failure> {
+    let Some(index) = index else { return Ok(None) };
+    Ok(client.items(task.id, &format!("from={index}&limit=1")).await?.items.pop())
+}
+
+/// Waits for a controller that restarts, since a workflow engine gives up after one error.
+pub(super) async fn status(args: StatusArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let (id, path) = (args.task, format!("/api/v1/tasks?ids={}", args.task));
+    let page: TaskPage =
+        client.retry_until_answered(context, async |client| client.get("the tasks", &path).await).await?;
+    let (state, why) = match page.tasks.first() {
+        Some(task) => (task.state, why(task)),
+        None => (TaskState::Failed, "it does not exist; its result may have expired".to_owned()),
+    };
+    if !context.printer.is_text() {
+        context.printer.json(&TaskExplanation { version: VERSION, id, item: None, state, why })?;
+        return Ok(ExitStatus::DONE);
+    }
+    context.printer.line(match state {
+        TaskState::Waiting | TaskState::Running => "running",
+        TaskState::Succeeded => "success",
+        TaskState::Failed | TaskState::Cancelled | TaskState::Expired => {
+            context.printer.note(&format!("Task {id}: {}", one_line(&why)));
+            "failed"
+        }
+    });
     Ok(ExitStatus::DONE)
 }
 
@@ -199,6 +253,12 @@ pub(super) async fn explain(
         }
     } else if context.printer.is_text() {
         context.printer.line(&sentence(&task));
+        for note in &task.notes {
+            context.printer.line(&format!("Note: {}.", one_line(note)));
+        }
+        if task.items.is_some_and(|items| items.failed > 0) {
+            context.printer.hint(&format!("`muster task items {} --failed` lists the failed items", task.id));
+        }
     } else {
         let (id, state, why) = (task.id, task.state, why(&task));
         context.printer.json(&TaskExplanation { version: VERSION, id, item: None, state, why })?;
@@ -225,7 +285,7 @@ fn command(task: &TaskView) -> String {
     text
 }
 
-fn tone(state: TaskState) -> Tone {
+pub(super) fn tone(state: TaskState) -> Tone {
     match state {
         TaskState::Succeeded => Tone::Good,
         TaskState::Failed | TaskState::Expired => Tone::Bad,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
@@ -10,9 +11,9 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::values::parse_duration;
-use muster_remote::tasks::Client;
 use muster_remote::tasks::submit::{dependency, submit, submit_file};
-use muster_task::{Container, DataFile, Items, Limit, QueueName, Resources, RetryRule, TaskSpec};
+use muster_remote::tasks::{Client, sent_files};
+use muster_task::{Container, DataError, DataFile, Items, Limit, QueueName, Resources, RetryRule, TaskSpec};
 use muster_types::text;
 use muster_types::{ByteSize, Redacted, SignedDuration, Timestamp};
 
@@ -21,7 +22,8 @@ use super::{ChangedTasks, wait};
 /// Submit a program to the queue
 ///
 /// The program runs without a shell, with exactly these arguments. In an array, it runs once for each item: `{{.}}` in its
-/// arguments is replaced by the item, and `MUSTER_ITEM` contains it, too.
+/// arguments, variables, folder, inputs and outputs is replaced by the item, and `{{.name}}` by a field of a JSON item. The item is
+/// quoted in the script of `sh -c`, and encoded in URLs of the web. `MUSTER_ITEM` contains it, too.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   muster task submit -- make -C /srv/project
@@ -29,6 +31,7 @@ use super::{ChangedTasks, wait};
   muster task submit --array 1-1000 -- render --frame '{{.}}'
   muster task submit --each-line files.txt --cpus 2 --retry 3 -- convert '{{.}}' '{{.}}.png'
   muster task submit --input s3://lab/raw.csv --output sorted.csv:s3://lab/ -- sort -o sorted.csv raw.csv
+  muster task submit --each-json runs.json --input fit.py --max-failures 10 -- ./fit.py --seed '{{.seed}}'
   muster task submit --after last:ended -- notify-send done
   muster task submit --file tasks.ndjson")]
 pub(super) struct Args {
@@ -67,15 +70,16 @@ struct What {
     /// Run in a container of this image
     #[arg(long)]
     image: Option<String>,
-    /// Set an environment variable
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
+    /// Set an environment variable, or pass one of this shell on
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = parse_variable)]
     env: Vec<(String, String)>,
     /// Run in this folder on the worker; default: the current folder, if the worker has it
     #[arg(long = "cwd", value_name = "FOLDER")]
     dir: Option<String>,
-    /// Fetch a file or folder into the task's folder first. That is then a new one, unless `--cwd` is given
-    #[arg(long, value_name = "URL[:PATH]", value_parser = DataFile::input)]
-    input: Vec<DataFile>,
+    /// Fetch a file or folder into the task's folder first, or send a script of this machine along. That folder is then a new one,
+    /// unless `--cwd` is given
+    #[arg(long, value_name = "URL[:PATH]|FILE", value_parser = parse_input)]
+    input: Vec<Input>,
     /// Store a file or folder afterwards; the task succeeds only if that does
     #[arg(long, value_name = "PATH:URL", value_parser = DataFile::output)]
     output: Vec<DataFile>,
@@ -87,18 +91,27 @@ struct What {
     retry: Vec<RetryRule>,
 }
 
+#[derive(Debug, Clone)]
+enum Input {
+    Fetched(DataFile),
+    Sent(PathBuf),
+}
+
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Arrays")]
 struct Array {
-    /// Run once for each number: 1-100, or 0-100:10 for every tenth
+    /// Run once for each number: 1-100, 001-100 with leading zeros, or 0-100:10 for every tenth
     #[arg(long = "array", value_name = "RANGE", value_parser = Items::from_str)]
     numbers: Option<Items>,
-    /// Run once for each line of this file
+    /// Run once for each line of this file that is not empty
     #[arg(long, value_name = "FILE", conflicts_with = "numbers")]
     each_line: Option<PathBuf>,
     /// Run once for each value of the JSON list in this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["numbers", "each_line"])]
     each_json: Option<PathBuf>,
+    /// Start no further items when this many have failed
+    #[arg(long, value_name = "NUMBER")]
+    max_failures: Option<NonZeroU32>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -157,7 +170,7 @@ pub(super) async fn run(args: Args, client: &Client, context: &CommandContext) -
     let wait = args.wait;
     let ids = match &args.task.file {
         Some(path) => submit_file(path, client).await?,
-        None => submit(&args.task.spec(client).await?, client, context).await?,
+        None => submit(args.task.spec(client).await?, client, context).await?,
     };
     if wait {
         return wait::until_over(&ids.to_string(), true, client, context).await;
@@ -182,7 +195,13 @@ impl TaskOptions {
             duration
                 .map(|duration| Timestamp::now() + SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX))
         };
-        let here = || std::env::current_dir().ok().and_then(|folder| folder.to_str().map(str::to_owned));
+        let (mut inputs, mut sent) = (Vec::new(), Vec::new());
+        for input in what.input {
+            match input {
+                Input::Fetched(file) => inputs.push(file),
+                Input::Sent(path) => sent.push(path),
+            }
+        }
         let mut after = Vec::new();
         for text in &time.after {
             after.push(dependency(text, client).await?);
@@ -198,12 +217,13 @@ impl TaskOptions {
             name: what.name,
             container: what.image.map(|image| Container { image, name: None }),
             env: what.env.into_iter().map(|(name, value)| (name, Redacted::new(value))).collect(),
-            submitted_from: if what.dir.is_none() { here() } else { None },
             directory: what.dir,
-            inputs: what.input,
+            files: sent_files::read(&sent)?,
+            inputs,
             outputs: what.output,
             timeout_ms: what.timeout.map(ms),
             retry: what.retry,
+            max_failures: self.array.max_failures,
             items: self.array.items()?,
             needs,
             labels: placement.label.into_iter().collect::<BTreeMap<_, _>>(),
@@ -218,7 +238,9 @@ impl TaskOptions {
             keep_ms: time.keep.map(ms),
             ..TaskSpec::default()
         };
-        spec.check().map_err(|error| Failure::usage(error, "`muster task submit --help` shows examples"))?;
+        spec.check()
+            .and_then(|()| spec.check_items())
+            .map_err(|error| Failure::usage(error, "`muster task submit --help` shows examples"))?;
         Ok(spec)
     }
 }
@@ -227,7 +249,8 @@ impl Array {
     fn items(self) -> Result<Option<Items>, Failure> {
         if let Some(path) = self.each_line {
             let text = read(&path)?;
-            return Ok(Some(Items::Values(text.lines().map(str::to_owned).collect())));
+            let lines = text.split(['\n', '\r']).filter(|line| !line.trim().is_empty());
+            return Ok(Some(Items::Values(lines.map(str::to_owned).collect())));
         }
         let Some(path) = self.each_json else { return Ok(self.numbers) };
         let values: Vec<serde_json::Value> = serde_json::from_str(&read(&path)?).map_err(|error| {
@@ -251,11 +274,11 @@ fn read(path: &Path) -> Result<String, Failure> {
     Ok(text::decode(&path.display(), &fs_err::read(path)?)?)
 }
 
-fn ms(duration: Duration) -> u64 {
+pub(super) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn milli(cpus: f64) -> Result<u64, Failure> {
+pub(super) fn milli(cpus: f64) -> Result<u64, Failure> {
     Resources::milli(cpus).ok_or_else(|| {
         Failure::usage(format!("{cpus} is not a valid number of CPUs"), "use `--cpus 2` or `--cpus 0.5`")
     })
@@ -264,6 +287,19 @@ fn milli(cpus: f64) -> Result<u64, Failure> {
 fn parse_pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
     pair.map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or_else(|| "use NAME=VALUE".to_owned())
+}
+
+fn parse_input(text: &str) -> Result<Input, DataError> {
+    if text.contains("://") { DataFile::input(text).map(Input::Fetched) } else { Ok(Input::Sent(text.into())) }
+}
+
+/// A name alone keeps a secret out of the command line.
+fn parse_variable(text: &str) -> Result<(String, String), String> {
+    if text.contains('=') {
+        return parse_pair(text);
+    }
+    let value = std::env::var(text).map_err(|_| "this variable is not set; export it, or use NAME=VALUE")?;
+    Ok((text.to_owned(), value))
 }
 
 fn parse_need(text: &str) -> Result<(String, u64), String> {

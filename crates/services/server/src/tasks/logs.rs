@@ -84,6 +84,8 @@ async fn piece(queue: &TaskQueue, run: &RunView, stream: Stream, from: u64) -> R
 pub(super) struct LogsQuery {
     /// Item of an array; if missing, all items in order.
     item: Option<u64>,
+    /// An attempt of that item, or of the first; if missing, the last attempt.
+    attempt: Option<u32>,
     #[serde(default)]
     follow: bool,
 }
@@ -100,13 +102,19 @@ pub(super) async fn follow(
     visible_to(&caller).check_output()?;
     let view = one(&queue, &id).await?;
     let total = view.items.map_or(1, |items| items.total);
-    let (item, end) = query.item.map_or((0, total), |item| (item, item.saturating_add(1)));
+    let item = query.item.or(query.attempt.map(|_| 0));
+    let (item, end) = item.map_or((0, total), |item| (item, item.saturating_add(1)));
+    let earlier = match query.attempt {
+        Some(attempt) => earlier_run(&queue, view.id, item, attempt).await?,
+        None => None,
+    };
     let follower = Follower {
         arrivals: queue.arrivals(),
         queue,
         task: view.id,
         item,
         end,
+        earlier,
         follow: query.follow,
         attempt: 0,
         offsets: [0; 2],
@@ -137,6 +145,17 @@ pub(super) async fn follow(
     Ok(([(CONTENT_TYPE, kind)], Body::from_stream(lines)).into_response())
 }
 
+/// `None` if this is the last attempt.
+async fn earlier_run(queue: &TaskQueue, task: TaskId, item: u64, attempt: u32) -> Result<Option<RunView>, Problem> {
+    let last = queue.runs(task, item, 1).await?.pop().filter(|run| run.run.item == item).map_or(0, |run| run.attempt);
+    let earlier = queue.earlier_runs(task, item, attempt).await?.into_iter().find(|run| run.attempt == attempt);
+    if earlier.is_none() && attempt != last {
+        let message = format!("attempt {attempt} is not stored; the last one is attempt {last}");
+        return Err(Problem::new(StatusCode::NOT_FOUND, "not_begun", message, "`muster task show` lists the attempts"));
+    }
+    Ok(earlier)
+}
+
 /// `LogEvent::Output` in a short encoding, so that binary data does not grow sixfold in JSON.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "output")]
@@ -154,6 +173,8 @@ struct Follower {
     /// The current item, and the first one after the requested range.
     item: u64,
     end: u64,
+    /// The requested attempt, if it is not the last.
+    earlier: Option<RunView>,
     follow: bool,
     /// The current attempt, and how much of each stream has been read.
     attempt: u32,
@@ -206,7 +227,10 @@ impl Follower {
 
     /// Collects new events. Returns false if there are none.
     async fn look(&mut self) -> Result<bool, QueueError> {
-        let next = self.queue.runs(self.task, self.item, 1).await?.pop();
+        let next = match &self.earlier {
+            Some(run) => Some(run.clone()),
+            None => self.queue.runs(self.task, self.item, 1).await?.pop(),
+        };
         let next_item = next.as_ref().map_or(self.end, |run| run.run.item.min(self.end));
         let Some(run) = next.filter(|run| run.run.item == self.item) else {
             if self.is_settled {
@@ -220,24 +244,63 @@ impl Follower {
         if run.run.attempt != self.attempt {
             (self.attempt, self.offsets) = (run.run.attempt, [0; 2]);
         }
-        let (mut moved, is_done) = (false, run.is_over || !self.follow);
-        for (index, stream) in [Stream::Stdout, Stream::Stderr].into_iter().enumerate() {
-            let mut data = Output(piece(&self.queue, &run, stream, self.offsets[index]).await?.0);
+        let is_done = run.is_over || !self.follow;
+        let moved = self.read_on(&run, is_done).await?;
+        if !moved && is_done {
+            self.add_lost_ends(&run);
+            self.pass_on_to(self.item + 1);
+        }
+        Ok(moved || is_done)
+    }
+
+    /// Passes on the next piece of each stream, in the order in which their lines were written. Returns false if there is none.
+    async fn read_on(&mut self, run: &RunView, is_done: bool) -> Result<bool, QueueError> {
+        let mut pieces = Vec::new();
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            let mut data = Output(piece(&self.queue, run, stream, self.offsets[stream as usize]).await?.0);
+            let has_more = data.0.len() as u64 == PIECE_BYTES;
             // The rest of an incomplete UTF-8 character comes with the next piece, if there is one.
             let cut = data.bytes_of_cut_letter();
             if cut < data.0.len() || !is_done {
                 data.0.truncate(data.0.len() - cut);
             }
-            if !data.is_empty() {
-                self.offsets[index] += data.0.len() as u64;
-                moved = true;
+            pieces.push((stream, VecDeque::from(data.0), has_more));
+        }
+        let before = self.offsets;
+        for mark in run.details.order.iter().chain([&[u64::MAX; 2]]) {
+            for (stream, data, has_more) in &mut pieces {
+                let offset = &mut self.offsets[*stream as usize];
+                let wanted = usize::try_from(mark[*stream as usize].saturating_sub(*offset)).unwrap_or(usize::MAX);
+                let is_used_up = wanted > data.len();
+                let part = Output(data.drain(..wanted.min(data.len())).collect());
+                *offset += part.0.len() as u64;
+                if !part.is_empty() {
+                    self.ready.push_back(LogEvent::Output { run: run.run, stream: *stream, data: part });
+                }
+                // The other stream waits for the next piece of this one.
+                if is_used_up && *has_more {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(self.offsets != before)
+    }
+
+    /// Of a stream that was too long to be stored, the result has the end.
+    fn add_lost_ends(&mut self, run: &RunView) {
+        let ends = [
+            (Stream::Stdout, run.stdout_bytes, &run.details.stdout_end.0),
+            (Stream::Stderr, run.stderr_bytes, &run.details.stderr_end.0),
+        ];
+        for (stream, total, end) in ends {
+            let missing = usize::try_from(total.saturating_sub(self.offsets[stream as usize])).unwrap_or(usize::MAX);
+            let found = missing.min(end.len());
+            if found > 0 {
+                let gap = (missing > found).then(|| format!("\n[{} bytes were not stored]\n", missing - found));
+                let data = Output([gap.unwrap_or_default().as_bytes(), &end[end.len() - found..]].concat());
                 self.ready.push_back(LogEvent::Output { run: run.run, stream, data });
             }
         }
-        if !moved && is_done {
-            self.pass_on_to(self.item + 1);
-        }
-        Ok(moved || is_done)
     }
 
     async fn is_task_over(&self) -> Result<bool, QueueError> {

@@ -6,6 +6,7 @@ mod openapi;
 mod read;
 mod redact;
 mod schedules;
+mod short_forms;
 mod submit;
 mod workers;
 
@@ -19,6 +20,7 @@ use muster_api::Permission;
 use muster_queue_sql::TaskQueue;
 
 pub use self::openapi::describe;
+pub use self::short_forms::TaskReader;
 use crate::listen::Ending;
 use crate::{Controller, OrderLog, Problem, request_audit};
 
@@ -49,6 +51,8 @@ fn routes(queue: &TaskQueue, log: OrderLog) -> [(Permission, Router); 4] {
         .route("/api/v1/tasks/{ids}", get(read::show))
         .route("/api/v1/tasks/{ids}/progress", get(read::progress))
         .route("/api/v1/tasks/{ids}/runs", get(read::runs))
+        .route("/api/v1/tasks/{ids}/items", get(read::items))
+        .route("/api/v1/tasks/{ids}/attempts", get(read::attempts))
         .route("/api/v1/queues", get(read::queues))
         .route("/api/v1/forecast", get(read::forecast))
         .route("/api/v1/workers", get(workers::list))

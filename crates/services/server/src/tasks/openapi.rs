@@ -2,16 +2,19 @@
 
 use muster_api::Permission::{Operate, Read, Work};
 use muster_task::{
-    Attach, Attached, CancelRequest, Exchange, ForecastView, LogEvent, OutputChunk, Progress, QueueStats, Reply,
-    RunView, ScheduleRequest, ScheduleView, Stream, TaskPage, TaskSpec, TaskView, Tasks, WorkerView,
+    Attach, Attached, CancelRequest, Exchange, ForecastView, ItemPage, LogEvent, OutputChunk, Progress, QueueStats,
+    Reply, RerunRequest, RerunResult, RunView, ScheduleRequest, ScheduleView, Stream, TaskPage, TaskSpec, TaskView,
+    Tasks, WorkerView,
 };
 use serde_json::json;
 
 use super::logs::{LogsQuery, OutputQuery};
-use super::read::{ForecastQuery, ListQuery, RunsQuery, WaitQuery};
+use super::read::{AttemptsQuery, ForecastQuery, ItemsQuery, ListQuery, RunsQuery, WaitQuery};
 use crate::Description;
 
 const REDACTED: &str = "Arguments, values of variables and output are redacted without the permission `operate`.";
+const SHORT_FORMS: &str = "The body may also have fields with the names and values of the options of the command, \
+                           such as `\"memory\": \"2G\"`.";
 const ONE_TASK: &str = "`5`, or `last` for the newest";
 
 pub fn describe(api: &mut Description) {
@@ -42,6 +45,18 @@ fn describe_reading(api: &mut Description) {
         .part::<String>("ids", ONE_TASK)
         .query::<RunsQuery>()
         .returns::<Vec<RunView>>(200);
+    api.add("GET /api/v1/tasks/{ids}/items", "taskItems", "The items of an array, with their values and outcomes")
+        .needs(Read)
+        .note(REDACTED)
+        .part::<String>("ids", ONE_TASK)
+        .query::<ItemsQuery>()
+        .returns::<ItemPage>(200);
+    api.add("GET /api/v1/tasks/{ids}/attempts", "taskAttempts", "Up to twenty attempts of an item before its last run")
+        .needs(Read)
+        .note(REDACTED)
+        .part::<String>("ids", ONE_TASK)
+        .query::<AttemptsQuery>()
+        .returns::<Vec<RunView>>(200);
     api.add("GET /api/v1/tasks/{ids}/output/{stream}", "taskOutput", "The complete output of an item's last run")
         .needs(Operate)
         .part::<String>("ids", ONE_TASK)
@@ -71,6 +86,7 @@ fn describe_changes(api: &mut Description) {
     let task = api.inputs().subschema_for::<TaskSpec>();
     api.add("POST /api/v1/tasks", "submitTasks", "Submits tasks: all are on disk before the response, or none")
         .needs(Operate)
+        .note(SHORT_FORMS)
         .idempotency_key(
             "A repeated request with this key returns the tasks of the first; other tasks are refused (422)",
         )
@@ -81,10 +97,12 @@ fn describe_changes(api: &mut Description) {
         .needs(Operate)
         .takes::<CancelRequest>()
         .returns::<Tasks>(200);
-    api.add("POST /api/v1/tasks/rerun", "rerunTasks", "Runs unsuccessful tasks again, and returns them")
+    api.add("POST /api/v1/tasks/rerun", "rerunTasks", "Runs tasks again, and returns them")
         .needs(Operate)
-        .takes::<Tasks>()
-        .returns::<Tasks>(200);
+        .note(SHORT_FORMS)
+        .idempotency_key("A repeated request for a copy with this key returns the first copy")
+        .takes::<RerunRequest>()
+        .returns::<RerunResult>(200);
     api.add("POST /api/v1/tasks/forget", "forgetTasks", "Removes results before they expire")
         .needs(Operate)
         .takes::<Tasks>()

@@ -5,8 +5,10 @@ use std::time::Duration;
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use muster_queue_port::QueueError;
-use muster_queue_sql::{Filter, TaskQueue};
-use muster_task::{ForecastView, Progress, QueueName, QueueStats, RunView, TaskId, TaskPage, TaskState, TaskView};
+use muster_queue_sql::{Filter, ItemFilter, TaskQueue};
+use muster_task::{
+    ForecastView, ItemPage, Progress, QueueName, QueueStats, RunView, TaskId, TaskPage, TaskState, TaskView,
+};
 use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -16,6 +18,7 @@ use crate::tasks::redact::visible_to;
 use crate::{Caller, Problem};
 
 const PAGE_MAX: usize = 1000;
+const ITEMS_MAX: usize = 5000;
 /// Clients split longer waits, so that a dead connection is noticed.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -129,6 +132,55 @@ pub(super) async fn runs(
     Ok(Json(runs.into_iter().map(|run| visible.run(run)).collect()))
 }
 
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ItemsQuery {
+    /// The index of the first item.
+    #[serde(default)]
+    from: u64,
+    /// Only items that have failed.
+    #[serde(default)]
+    failed: bool,
+    /// Default: 100; at most 5000.
+    limit: Option<usize>,
+}
+
+pub(super) async fn items(
+    State(queue): State<TaskQueue>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    Query(query): Query<ItemsQuery>,
+) -> Result<Json<ItemPage>, Problem> {
+    let task = one(&queue, &id).await?.id;
+    let limit = query.limit.unwrap_or(100).clamp(1, ITEMS_MAX);
+    let page = queue.items(task, ItemFilter { from: query.from, limit, is_failed_only: query.failed }).await?;
+    let visible = visible_to(&caller);
+    Ok(Json(ItemPage { items: page.items.into_iter().map(|item| visible.item(item)).collect(), next: page.next }))
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AttemptsQuery {
+    /// The index of an item of an array.
+    #[serde(default)]
+    item: u64,
+    /// The first attempt.
+    #[serde(default)]
+    from: u32,
+}
+
+pub(super) async fn attempts(
+    State(queue): State<TaskQueue>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    Query(query): Query<AttemptsQuery>,
+) -> Result<Json<Vec<RunView>>, Problem> {
+    let task = one(&queue, &id).await?.id;
+    let visible = visible_to(&caller);
+    let runs = queue.earlier_runs(task, query.item, query.from).await?;
+    Ok(Json(runs.into_iter().map(|run| visible.run(run)).collect()))
+}
+
 pub(super) async fn queues(State(queue): State<TaskQueue>) -> Result<Json<Vec<QueueStats>>, Problem> {
     Ok(Json(queue.stats().await?))
 }
@@ -149,5 +201,6 @@ pub(super) async fn forecast(
     let (forecast, cpus_milli) = queue.forecast(query.queue).await?;
     let cpus = query.cpus.unwrap_or(cpus_milli as f64 / 1000.0);
     let (items, unknown, cpu_seconds) = (forecast.items, forecast.unknown, forecast.cpu_seconds);
-    Ok(Json(ForecastView { items, unknown, cpu_seconds, cpus, seconds: forecast.seconds(cpus) }))
+    let without_worker = forecast.without_worker;
+    Ok(Json(ForecastView { items, unknown, without_worker, cpu_seconds, cpus, seconds: forecast.seconds(cpus) }))
 }

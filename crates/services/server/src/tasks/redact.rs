@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use muster_api::Permission;
-use muster_task::{Outcome, Output, RunView, TaskSpec, TaskView};
+use muster_task::{ItemView, Items, Outcome, Output, RunDetails, RunView, TaskSpec, TaskView};
 use muster_types::Redacted;
 
 use crate::{Caller, Problem};
@@ -31,7 +31,7 @@ impl Visible {
         if self == Self::All {
             return view;
         }
-        TaskView { spec: Arc::new(self.spec(&view.spec)), outcome: view.outcome.map(outline), ..view }
+        TaskView { spec: Arc::new(self.spec(&view.spec)), outcome: view.outcome.map(outline), error: None, ..view }
     }
 
     pub(super) fn spec(self, spec: &TaskSpec) -> TaskSpec {
@@ -45,6 +45,10 @@ impl Visible {
         }
         // Signed URLs are credentials.
         spec.inputs.iter_mut().chain(&mut spec.outputs).for_each(|file| HIDDEN.clone_into(&mut file.url));
+        if let Some(Items::Values(values)) = &mut spec.items {
+            values.fill(HIDDEN.to_owned());
+        }
+        spec.files.iter_mut().for_each(|file| file.content = None);
         spec.env.values_mut().for_each(|value| *value = Redacted::new(HIDDEN.to_owned()));
         spec
     }
@@ -56,7 +60,17 @@ impl Visible {
         let (stdout_truncated, stderr_truncated) = (run.stdout_bytes > 0, run.stderr_bytes > 0);
         let (stdout, stderr, failed_items) = (Output::default(), Output::default(), Vec::new());
         let outcome = run.outcome.map(outline);
-        RunView { outcome, stdout, stderr, stdout_truncated, stderr_truncated, failed_items, ..run }
+        let details = RunDetails { notes: run.details.notes, ..RunDetails::default() };
+        RunView { outcome, stdout, stderr, stdout_truncated, stderr_truncated, failed_items, details, ..run }
+    }
+
+    /// The value of an item is an argument.
+    pub(super) fn item(self, item: ItemView) -> ItemView {
+        if self == Self::All {
+            return item;
+        }
+        let value = item.value.map(|_| HIDDEN.to_owned());
+        ItemView { value, outcome: item.outcome.map(outline), error: None, folder: None, ..item }
     }
 
     /// Output is either shown completely or not at all.

@@ -9,11 +9,12 @@ use axum::{Extension, Json};
 use muster_queue_port::QueueError;
 use muster_queue_sql::{Submission, TaskQueue};
 use muster_task::{CancelRequest, TaskSet, TaskSpec, Tasks};
-use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
 use crate::Problem;
 use crate::request_audit::Ordered;
 use crate::tasks::errors::unreadable;
+use crate::tasks::short_forms::TaskReader;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 const KEY_CHARS_MAX: usize = 255;
@@ -26,26 +27,32 @@ pub(super) async fn submit(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(StatusCode, Extension<Ordered>, Json<Tasks>), Problem> {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let key = text(IDEMPOTENCY_KEY).map(str::to_owned);
-    if key.as_ref().is_some_and(|key| key.is_empty() || key.len() > KEY_CHARS_MAX) {
-        return Err(unreadable(format!("`{IDEMPOTENCY_KEY}` must have 1 to {KEY_CHARS_MAX} characters"), ""));
-    }
-    let is_lines = text(CONTENT_TYPE.as_str()).is_some_and(|kind| kind.starts_with(NDJSON));
+    let key = idempotency_key(&headers)?;
+    let is_lines = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(NDJSON.as_bytes()));
     // Parsing thousands of tasks takes a while and must not block other requests.
     let read = tokio::task::spawn_blocking(move || {
+        let mut reader = TaskReader::default();
         let specs = match body.trim_ascii_start().first() {
-            _ if is_lines => lines(&body)?,
-            Some(b'[') => parse(&body, "the list of tasks")?,
-            _ => vec![parse(&body, "the task")?],
+            _ if is_lines => lines(&mut reader, &body)?,
+            Some(b'[') => reader.list(&body).map_err(|error| mistake("the list of tasks", &error))?,
+            _ => vec![reader.one(&body).map_err(|error| mistake("the task", &error))?],
         };
         let words = summary(&specs);
-        Ok::<_, Problem>((Submission::new(specs, key).map_err(|error| Problem::internal(&error))?, words))
+        let batch = Submission::new(specs, key).map_err(|error| Problem::internal(&error))?;
+        Ok::<_, Problem>((if reader.has_relative_time { batch.identified_by(&body) } else { batch }, words))
     });
     let (batch, words) = read.await.map_err(|error| Problem::internal(&error))??;
     let ids = queue.submit(batch).await?;
     let order = Ordered { action: format!("task submit, as {ids}"), arguments: words };
     Ok((StatusCode::CREATED, Extension(order), Json(Tasks { ids })))
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    let key = headers.get(IDEMPOTENCY_KEY).and_then(|value| value.to_str().ok());
+    if key.is_some_and(|key| key.is_empty() || key.len() > KEY_CHARS_MAX) {
+        return Err(unreadable(format!("`{IDEMPOTENCY_KEY}` must have 1 to {KEY_CHARS_MAX} characters"), ""));
+    }
+    Ok(key.map(str::to_owned))
 }
 
 /// A description such as `sleep 5, and 999 more`.
@@ -54,20 +61,19 @@ fn summary(specs: &[TaskSpec]) -> String {
     if specs.len() > 1 { format!("{first}, and {} more", specs.len() - 1) } else { first }
 }
 
-fn lines(body: &[u8]) -> Result<Vec<TaskSpec>, Problem> {
+fn lines(reader: &mut TaskReader, body: &[u8]) -> Result<Vec<TaskSpec>, Problem> {
     let lines = body.split(|byte| *byte == b'\n').enumerate();
     let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty());
-    let specs: Vec<TaskSpec> =
-        lines.map(|(index, line)| parse(line, &format!("line {}", index + 1))).collect::<Result<_, _>>()?;
+    let read = |(index, line)| reader.one(line).map_err(|error| mistake(&format!("line {}", index + 1), &error));
+    let specs: Vec<TaskSpec> = lines.map(read).collect::<Result<_, _>>()?;
     if specs.is_empty() {
         return Err(unreadable("the request contains no task", "write one task per line"));
     }
     Ok(specs)
 }
 
-fn parse<T: DeserializeOwned>(text: &[u8], place: &str) -> Result<T, Problem> {
-    serde_json::from_slice(text)
-        .map_err(|error| unreadable(format!("{place} cannot be read: {error}"), "nothing was accepted"))
+fn mistake(place: &str, error: &serde_json::Error) -> Problem {
+    unreadable(format!("{place} cannot be read: {error}"), "nothing was accepted")
 }
 
 pub(super) async fn cancel(
@@ -80,9 +86,16 @@ pub(super) async fn cancel(
 
 pub(super) async fn rerun(
     State(queue): State<TaskQueue>,
-    Json(Tasks { ids }): Json<Tasks>,
+    headers: HeaderMap,
+    Json(request): Json<Map<String, Value>>,
 ) -> Result<impl IntoResponse, Problem> {
-    Ok(done("rerun", queue.rerun(ids).await?))
+    let request = TaskReader::default().rerun(request).map_err(|error| mistake("the request", &error))?;
+    let verb = if request.copy { format!("rerun --copy {}, as", request.ids) } else { "rerun".to_owned() };
+    let result = queue.rerun(request, idempotency_key(&headers)?).await?;
+    if result.ids.is_empty() && !result.refused.is_empty() {
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "task_refused", result.refused.join("; "), ""));
+    }
+    Ok((Extension(Ordered::new(format!("task {verb} {}", result.ids))), Json(result)))
 }
 
 pub(super) async fn forget(

@@ -81,7 +81,8 @@ async fn tasks_come_as_lines_and_once_for_a_key() {
 #[tokio::test]
 async fn readers_see_no_values_no_arguments_and_no_output() {
     let bench = Bench::of(Role::Read);
-    let secret = json!({ "command": ["curl", "-u", "me:hunter2"], "env": { "KEY": "hunter2" } });
+    let secret = json!({ "command": ["curl", "-u", "me:hunter2"], "env": { "KEY": "hunter2" },
+ "items": ["hunter2"], "files": [{ "path": "script", "content": "hunter2" }] });
     bench.ask("POST", "/api/v1/tasks", &secret).await;
     let schedule = json!({ "cron": "@daily", "task": secret });
     bench.ask("POST", "/api/v1/schedules/s", &schedule).await;
@@ -90,6 +91,8 @@ async fn readers_see_no_values_no_arguments_and_no_output() {
         assert!(status == StatusCode::OK && text.contains("KEY") && text.contains("curl"), "{path}: {text}");
         assert!(!text.contains("hunter2"), "{path}: {text}");
     }
+    let (_, text) = bench.ask("GET", "/api/v1/tasks/1/items", &Value::Null).await;
+    assert!(text.contains("waiting") && !text.contains("hunter2"), "{text}");
     for path in ["tasks/1/logs", "tasks/1/output/stdout"] {
         let (status, text) = bench.ask("GET", &format!("/api/v1/{path}"), &Value::Null).await;
         assert!(status == StatusCode::FORBIDDEN && text.contains("requires the role operate"), "{path}: {text}");

@@ -6,7 +6,6 @@ mod listing;
 mod login;
 
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -22,7 +21,7 @@ use crate::error::found;
 use crate::location::{Server, parent};
 use crate::plan::Layout;
 use crate::system::{Content, Features, Part, Sink, Source, System, Times, Upload, size_of};
-use crate::{Access, Entry, ErrorKind, Kind, Location, Result, StorageError};
+use crate::{Access, Connector, Entry, ErrorKind, Kind, Location, Progress, Result, StorageError};
 use login::Authenticator;
 
 const REDIRECTS_MAX: usize = 10;
@@ -38,6 +37,7 @@ pub(super) struct Web {
     is_dav: bool,
     authenticator: Option<Authenticator>,
     spool: Spool,
+    progress: Arc<Progress>,
 }
 
 type Headers<'a> = &'a [(&'static str, String)];
@@ -64,7 +64,7 @@ pub(crate) fn read_only() -> StorageError {
 }
 
 impl Web {
-    pub(super) fn new(location: &Location, access: &Access, folder: &Path) -> Result<Self> {
+    pub(super) fn new(location: &Location, access: &Access, connector: &Connector) -> Result<Self> {
         let Server::Web { origin, query, is_dav } = location.server.clone() else { unreachable!("it is a web server") };
         let host = Request::new(muster_http_api::Method::GET, &origin)?.url.host().unwrap_or_default().to_owned();
         let authenticator = access.login_for(&host)?.map(Authenticator::new);
@@ -76,7 +76,8 @@ impl Web {
             signed,
             is_dav,
             authenticator,
-            spool: Spool(folder.to_owned()),
+            spool: Spool(connector.folder.clone()),
+            progress: Arc::clone(&connector.progress),
         })
     }
 
@@ -258,8 +259,10 @@ impl System for Web {
             (entry, None) => (entry, self.call("GET", path, &[]).await?),
         };
         let (mut file, mut size) = (tokio::fs::File::from_std(self.spool.temporary_file()?), 0);
+        let mut arriving = self.progress.arriving();
         while let Some(piece) = response.next().await? {
             file.write_all(&piece).await?;
+            arriving.add(piece.len() as u64);
             size += piece.len() as u64;
         }
         file.flush().await?;

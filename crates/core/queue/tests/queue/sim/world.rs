@@ -170,7 +170,9 @@ impl World {
             let total = row.spec.count();
             match state {
                 muster_task::TaskState::Succeeded => assert_eq!((results, succeeded), (total, total), "task {id}"),
-                muster_task::TaskState::Failed => assert!(results == total && succeeded < total, "task {id}"),
+                muster_task::TaskState::Failed => {
+                    assert!((results == total || row.spec.max_failures.is_some()) && succeeded < total, "task {id}");
+                }
                 _ => assert!(results <= total, "task {id}"),
             }
             self.totals.tasks += 1;
@@ -251,7 +253,7 @@ impl World {
         let last = self.written.tasks.last_key_value().map_or(0, |(id, _)| id.0);
         let mut spec = TaskSpec { command: vec!["true".into()], ..TaskSpec::default() };
         if self.random.random_bool(0.3) {
-            spec.items = Some(Items::Range { first: 1, last: self.random.random_range(1..20), step: 1 });
+            spec.items = Some(Items::range(1, self.random.random_range(1..20), 1));
         }
         if last > 0 && self.random.random_bool(0.2) {
             let on = DependsOn::Task(TaskId(self.random.random_range(1..=last)));
@@ -266,6 +268,7 @@ impl World {
                 spec.limit = Some(Limit { name: "l".into(), running_max, starts_max: Some(2), per_ms: 100 });
             }
             6 => spec.needs.cpu_milli = 2000,
+            7 => spec.max_failures = 2.try_into().ok(),
             _ => {}
         }
         if self.random.random_bool(0.3) {
@@ -382,6 +385,7 @@ impl World {
             let outcome = match random.random_range(0..10) {
                 0 => Outcome::Exited { code: 1 },
                 1 => Outcome::OutOfMemory,
+                2 => Outcome::NotStarted { message: "there is no such program".to_owned() },
                 _ => Outcome::Exited { code: 0 },
             };
             (duration_ms, outcome)
