@@ -72,7 +72,7 @@ pub struct Entry {
     /// Its path without the node's own name, if the path has that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub portable_name: Option<String>,
-    /// Whether it is a folder that exists for the sake of its content.
+    /// Whether it exists for the sake of other subjects, as a folder does for its files. Its absence is then no finding.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_container: bool,
     /// Whether it was changed between the end of a run and the snapshot of that run.

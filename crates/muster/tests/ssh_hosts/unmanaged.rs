@@ -37,7 +37,7 @@ systemctl start postgresql@15-main
 ";
 
 /// The host, a change by hand, and the subject that the report must name for that host.
-pub(crate) const BY_HAND: [(&str, &str, &str); 18] = [
+pub(crate) const BY_HAND: [(&str, &str, &str); 19] = [
     ("a1", "apt-get install --yes --quiet tool", "package tool"),
     ("a2", "apt-mark hold cron", "hold cron"),
     ("a3", "echo '# tuned' >>/etc/nginx/nginx.conf", "file /etc/nginx/nginx.conf"),
@@ -57,6 +57,7 @@ pub(crate) const BY_HAND: [(&str, &str, &str); 18] = [
     ("a1", "usermod --append --groups sudo ben", "membership ben in sudo"),
     ("a2", "install -D -m 600 /etc/ssh/ssh_host_ed25519_key.pub /root/.ssh/authorized_keys", "key root SHA256:"),
     ("a3", "echo 'ben ALL=NOPASSWD: /bin/dump pin-4711' >>/etc/sudoers.d/anna", "sudo /etc/sudoers.d/anna"),
+    ("a3", "chmod 666 /home/plain/.ssh/authorized_keys", "file /home/plain/.ssh/authorized_keys"),
     ("a1", "systemctl disable nginx", "unit nginx.service"),
     ("a2", "echo '@hourly dump pin-4711' | crontab -u ben -", "cron /var/spool/cron/crontabs/ben"),
     ("a3", "rm /etc/cron.d/dump", "cron /etc/cron.d/dump"),
@@ -69,6 +70,12 @@ pub(crate) fn separately_installed_hosts() -> Lab {
     lab.hosts.run("a1", "apt-get update --quiet");
     lab.hosts.run("a3", INSTALL_SEPARATELY);
     lab
+}
+
+/// Writes the cluster file. The other functions need nodes that are named like their hosts.
+pub(crate) fn describe(lab: &Lab, group: &str) {
+    let top = format!("node_names: hosts\nsecrets: {{ sudo: {{ command: echo {} }} }}", lab.hosts.password());
+    lab.describe_with(&top, "sudo_password: sudo", group);
 }
 
 /// Returns what the command prints.
@@ -104,8 +111,7 @@ fn changes_by_hand_are_found_and_a_separate_installation_is_not() {
     for (host, people) in HOSTS.into_iter().zip(["anna ben", "anna ben", "ben anna"]) {
         lab.hosts.run(host, &format!("people='{people}'; {SET_UP}"));
     }
-    let describe = |files: &str| lab.describe_used(&format!("hosts: [a1, a2, a3], files: {{ {files} }}"));
-    describe("/etc/motd: one");
+    describe(&lab, "hosts: [a1, a2, a3], files: { /etc/motd: one }");
     lab.muster("up --yes").success();
 
     // Only the ids of people really differ.
@@ -152,13 +158,13 @@ fn changes_by_hand_are_found_and_a_separate_installation_is_not() {
 mod systems {
     use muster_testkit::{Imitation, SshHosts};
 
-    use super::{Lab, assert_found, assert_quiet};
+    use super::{Lab, assert_found, assert_quiet, describe};
 
     #[test]
     #[ignore = "soak systems"]
     fn packages_of_rpm_are_compared() {
         let lab = Lab::on(SshHosts::imitating(Imitation::Rocky9, 2, &[], &crate::program()));
-        lab.describe_used("hosts: [a1, a2]");
+        describe(&lab, "hosts: [a1, a2]");
         lab.muster("up --yes").success();
         assert_eq!(assert_quiet(&lab), "lab: nothing unmanaged on 2 nodes\n");
 

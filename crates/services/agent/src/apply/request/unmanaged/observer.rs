@@ -1,18 +1,20 @@
 //! Takes a snapshot of the node. What cannot be read becomes a gap in it. All functions block.
 
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use muster_program::{Program, command};
 use muster_types::host_facts::{HostFacts as _, PackageManager, UNIT_FOLDERS};
 use muster_unmanaged::accounts::{AccountFiles, Names, add_keys};
 use muster_unmanaged::packages::{self, PackagedFiles, RPM_FILES, RPM_PACKAGES, VERSION_LOCKS};
-use muster_unmanaged::{Kind, OwnNames, Recorder, Snapshot};
+use muster_unmanaged::{Aspect, Entry, Kind, OwnNames, Recorder, Snapshot};
 
 use super::walk::{self, LIMITS};
 use crate::apply::steps::Machine;
 use crate::apply::steps::kinds::software::packages::uses_rpm;
-use crate::apply::steps::kinds::users::key_files;
+use crate::apply::steps::kinds::users::key_files::{self, KeyText};
 use crate::resources::addresses;
 
 const DPKG_STATUS: &str = "/var/lib/dpkg/status";
@@ -53,7 +55,7 @@ fn snapshot(
             Names::default()
         }
     };
-    add_all_keys(&mut snapshot, machine);
+    add_all_keys(&mut snapshot, machine, &names);
     if let Err(error) = add_packages(&mut snapshot, machine) {
         snapshot.add_gap(&Kind::OF_PACKAGES, "", format!("its packages cannot be listed: {error}"));
     }
@@ -67,11 +69,15 @@ fn snapshot(
 }
 
 /// The homes of a directory's accounts are left alone, since reading one may mount it.
-fn add_all_keys(snapshot: &mut Snapshot, machine: &Machine) {
+fn add_all_keys(snapshot: &mut Snapshot, machine: &Machine, names: &Names) {
     let mut problems = Vec::new();
-    for (account, text) in key_files::local_texts(&machine.without_cache(), &mut problems) {
+    for KeyText { account, path, text } in key_files::local_texts(&machine.without_cache(), &mut problems) {
         match text {
-            Ok(text) => add_keys(snapshot, &account, &text, muster_pki::named::ssh_fingerprint),
+            Ok(text) if text.is_empty() => {}
+            Ok(text) => {
+                add_keys(snapshot, &account, &text, muster_pki::named::ssh_fingerprint);
+                add_permissions(snapshot, machine, names, &path);
+            }
             Err(error) => {
                 let reason = format!("the keys of {account} cannot be read: {}", error.one_line());
                 snapshot.add_gap(&[Kind::Key], &account, reason);
@@ -80,6 +86,18 @@ fn add_all_keys(snapshot: &mut Snapshot, machine: &Machine) {
     }
     if let Some(problem) = problems.first() {
         snapshot.add_gap(&[Kind::Key], "", format!("its keys cannot be listed: {problem}"));
+    }
+}
+
+/// Whoever can write a file of keys, its folder or the home above it, can log in. They come and go with their keys.
+fn add_permissions(snapshot: &mut Snapshot, machine: &Machine, names: &Names, key_file: &Path) {
+    for path in key_file.ancestors().take(3) {
+        // A file server may refuse root.
+        let Ok(found) = path.metadata() else { continue };
+        let entry = Entry { is_container: true, ..Entry::default() }
+            .with(Aspect::Mode, format!("{:04o}", found.mode() & 0o7777))
+            .with(Aspect::Owner, names.owner(found.uid(), found.gid()));
+        snapshot.entries.insert(Kind::File, machine.path_on_node(path), entry);
     }
 }
 

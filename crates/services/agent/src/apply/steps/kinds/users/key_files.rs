@@ -23,6 +23,13 @@ pub(super) struct KeyFile {
     pub(super) is_common: bool,
 }
 
+/// The text is empty if the file does not exist.
+pub(in crate::apply) struct KeyText {
+    pub(in crate::apply) account: String,
+    pub(in crate::apply) path: PathBuf,
+    pub(in crate::apply) text: Result<String, StepError>,
+}
+
 /// The files of a node, each with the keys that leave it.
 pub(in crate::apply) struct KeyRemoval(Vec<(KeyFile, Barred)>);
 
@@ -107,13 +114,10 @@ pub(super) fn of_node(machine: &Machine, users: &BTreeSet<String>, problems: &mu
     of_accounts(machine, &names, problems)
 }
 
-/// The text of each file of a local account, with that account.
-pub(in crate::apply) fn local_texts(
-    machine: &Machine,
-    problems: &mut Vec<String>,
-) -> Vec<(String, Result<String, StepError>)> {
-    let files = of_node(machine, &BTreeSet::new(), problems);
-    files.iter().map(|file| (file.account.clone(), file.text(machine))).collect()
+/// The files of the local accounts, with their texts.
+pub(in crate::apply) fn local_texts(machine: &Machine, problems: &mut Vec<String>) -> Vec<KeyText> {
+    let files = of_node(machine, &BTreeSet::new(), problems).into_iter();
+    files.map(|file| KeyText { text: file.text(machine), account: file.account, path: file.path }).collect()
 }
 
 /// The local accounts in their order, which begins with root, and then these users.
