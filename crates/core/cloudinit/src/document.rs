@@ -108,6 +108,7 @@ pub fn read_step(entry: &Tree) -> Option<Step> {
 
 fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
     mark_followed(&mut drafts);
+    let settings = read::Settings::among(&drafts);
     let mut taken = BTreeMap::new();
     let mut earlier = Earlier::default();
     for Draft { name, mut kind, class, undo, .. } in drafts {
@@ -116,7 +117,7 @@ fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
         let id = StepId(unique(name, &mut taken));
         earlier.push(Step { id, hash, kind, class, undo });
     }
-    earlier.into_steps()
+    settings.move_behind_packages(earlier.into_steps())
 }
 
 /// The second `write_files[/etc/motd]` becomes `write_files[/etc/motd]#2`. `taken` counts how often each id was wanted.

@@ -52,6 +52,21 @@ fn a_copy_runs_where_its_files_would() {
 }
 
 #[test]
+fn settings_follow_the_packages_without_changing_a_hash() {
+    let paths = ["/etc/app.conf", "/etc/apt/apt.conf", "/etc/sudoers.d/a", "/opt/app", "/etc/first, defer: false"];
+    let files = format!("write_files: [{}]", paths.map(|path| format!("{{path: {path}}}")).join(", "));
+    let watchers = "{kind: units, name: a.service, files: [/etc, /opt]}, {name: b, command: b, files: [/etc, /opt]}";
+    let steps = read(watchers, &format!("{files}\npackages: [app]\nruncmd: [date]")).steps;
+
+    let order: Vec<&str> = steps.iter().map(|step| step.file().map_or(step.id.as_str(), String::as_str)).collect();
+    assert_eq!(
+        order[..7].join(" "),
+        "/etc/apt/apt.conf /etc/sudoers.d/a /opt/app /etc/first packages /etc/app.conf runcmd[0]"
+    );
+    assert_eq!(steps[7..], read(watchers, &files).steps[5..]);
+}
+
+#[test]
 fn what_a_copy_cannot_do_is_refused() {
     let file = |path: &str| format!("{{kind: copies, name: {path}, sha256: '{}', size: 0}}", Content::of(b"").hash);
     for (steps, rest, message) in [

@@ -29,7 +29,8 @@ pub use code::{code, first_word, is_name, raw_end, tokens};
 pub use depth::{LEVELS_MAX, SHALLOW_LEVELS_MAX, included, parse};
 pub use fault::error_with_hint;
 pub use foreign::Names;
-pub use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, Rest, Value, ValueKind};
+pub use minijinja::filters::{rejectattr, selectattr};
+pub use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, Rest, Value, ValueKind, ValueOrKwargs};
 pub use minijinja::{
     Environment, Error as TemplateError, ErrorKind as TemplateErrorKind, State as TemplateState, UndefinedBehavior,
 };

@@ -1,6 +1,8 @@
 //! Provides the shell functions with which plans, agents and recipes read and change sshd, packages and SELinux. They also have
 //! to run on hosts without an agent.
 
+pub mod places;
+
 use muster_types::shell::quote;
 use muster_types::{PlaceIdentity, host_facts};
 
@@ -10,6 +12,44 @@ pub const NO_RESTARTS: (&str, &str) = ("NEEDRESTART_SUSPEND", "1");
 /// For each call of apt or dpkg that changes packages.
 pub const APT_ENVIRONMENT: [(&str, &str); 3] =
     [("DEBIAN_FRONTEND", "noninteractive"), ("APT_LISTCHANGES_FRONTEND", "none"), NO_RESTARTS];
+
+/// For each call of `apt-get`, also a simulation. The host's own values would change what it does, and what it prints.
+pub const APT_SETTINGS: [&str; 15] = [
+    "--option=APT::Get::Purge=false",
+    "--option=APT::Get::AutomaticRemove=false",
+    "--option=APT::Get::AutoRemove=false",
+    "--option=APT::Get::Simulate=false",
+    "--option=APT::Get::Download-Only=false",
+    "--option=APT::Get::Print-URIs=false",
+    "--option=APT::Get::Only-Upgrade=false",
+    "--option=APT::Get::Upgrade=true",
+    "--option=APT::Get::Fix-Missing=false",
+    "--option=APT::Get::Assume-No=false",
+    "--option=APT::Get::Trivial-Only=false",
+    "--option=APT::Get::force-yes=false",
+    "--option=APT::Get::allow-downgrades=false",
+    "--option=APT::Get::allow-remove-essential=false",
+    "--option=APT::Get::allow-change-held-packages=false",
+];
+
+/// The same for dnf and yum.
+pub const DNF_SETTINGS: [&str; 4] = [
+    "--setopt=clean_requirements_on_remove=False",
+    "--setopt=skip_broken=False",
+    "--setopt=strict=True",
+    "--setopt=debuglevel=2",
+];
+
+/// dnf asks nothing, and waits for another installation.
+pub const DNF_OPTIONS: [&str; 3] = ["--assumeyes", "--setopt=assumeno=False", "--setopt=exit_on_lock=False"];
+
+/// While the agent holds back the daemons of new packages, this folder has another `systemctl` for their scripts.
+pub const DAEMON_HOLD: &str = "/var/lib/muster/apply/daemons";
+
+/// The search path for the scripts of packages, which apt takes as `DPkg::Path`. It has no effect without that folder.
+pub fn path_with_daemon_hold() -> String {
+    format!("{DAEMON_HOLD}:/usr/sbin:/usr/bin:/sbin:/bin")
+}
 
 /// apt keeps changed configuration files, and waits for another installation.
 pub const APT_OPTIONS: [&str; 5] = [
@@ -44,6 +84,13 @@ const FUNCTIONS: [&str; 3] = [include_str!("sshd.sh"), include_str!("packages.sh
 pub fn script(commands: &str) -> String {
     let facts = host_facts::shell_variables();
     let environment = APT_ENVIRONMENT.map(|(name, value)| format!("{name}={value}")).join(" ");
-    let options = APT_OPTIONS.join(" ");
-    format!("{facts}apt_environment='{environment}'\napt_options='{options}'\n\n{}{commands}", FUNCTIONS.join("\n"))
+    let variables = [
+        ("apt_environment", environment),
+        ("apt_settings", APT_SETTINGS.join(" ")),
+        ("apt_options", APT_OPTIONS.join(" ")),
+        ("dnf_settings", DNF_SETTINGS.join(" ")),
+        ("dnf_options", DNF_OPTIONS.join(" ")),
+    ];
+    let variables = variables.map(|(name, value)| format!("{name}='{value}'\n")).concat();
+    format!("{facts}{variables}\n{}{commands}", FUNCTIONS.join("\n"))
 }

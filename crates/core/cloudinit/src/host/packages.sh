@@ -1,10 +1,16 @@
 # package_command: prints the command that changes packages without questions, and without restarting other services.
 package_command() {
     case ${package_manager?} in
-    apt-get) echo "env ${apt_environment:?} apt-get ${apt_options:?}" ;;
-    dnf | yum) echo "$package_manager --assumeyes" ;;
+    apt-get) echo "env ${apt_environment:?} apt-get ${apt_settings:?} ${apt_options:?}" ;;
+    dnf | yum) echo "$package_manager ${dnf_settings:?} ${dnf_options:?}" ;;
     *) echo 'this system has neither apt nor dnf' >&2 && return 1 ;;
     esac
+}
+
+# apt_simulate ARGUMENT...: prints what apt-get would do. Without its caches, apt writes no file.
+apt_simulate() {
+    # shellcheck disable=SC2086
+    LC_ALL=C apt-get ${apt_settings:?} --simulate --quiet -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o Dir::Log::Planner= "$@"
 }
 
 # packages_refresh: fetches the lists of apt, which does not wait for their lock. dnf fetches its own when it needs them.
@@ -46,7 +52,7 @@ package_candidate() {
 # package_update NAME: prints the version that an update of all packages would bring, if any.
 package_update() (
     if [ "$package_manager" = apt-get ]; then
-        pending=$(LC_ALL=C apt-get --simulate --with-new-pkgs upgrade) || exit
+        pending=$(apt_simulate --with-new-pkgs upgrade) || exit
         echo "$pending" | sed -n "s/^Inst $1 [^(]*(\([^ ]*\).*/\1/p"
     else
         dnf --quiet repoquery --upgrades --latest-limit 1 --queryformat '%{version}' "$1"

@@ -1,6 +1,8 @@
 # sshd_settings [OPTION...]: prints the effective settings, with keywords in lower case. Fails if sshd refuses them.
 sshd_settings() (
     PATH=$PATH:/usr/sbin:/usr/local/sbin
+    # With `Match LocalPort`, sshd needs a port. No block is for this one.
+    set -- -C lport=65535 "$@"
     if ! settings=$(sshd -T "$@" 2>/dev/null); then
         command -v sshd >/dev/null || exit
         # It needs this folder, which exists only while its unit runs.
@@ -10,11 +12,17 @@ sshd_settings() (
     printf '%s\n' "$settings" | awk '{ print tolower($1) substr($0, length($1) + 1) }'
 )
 
-# sshd_settings_of USER [OPTION...]: the same for a log-in of this user from another machine.
+# sshd_settings_of USER [OPTION...]: the same for a log-in of this user from another machine. It uses the port of this
+# session, or else 22, or else any on which sshd listens.
 sshd_settings_of() (
     user=$1
     shift
-    sshd_settings -C "user=$user,host=localhost,addr=192.0.2.1" "$@"
+    ports=$(sshd_settings "$@" 2>/dev/null | sed -n 's/^port //p')
+    session=${SSH_CONNECTION-}
+    for port in "${session##* }" 22 $ports; do
+        if echo "${ports:-22}" | grep -qx "$port"; then break; fi
+    done
+    sshd_settings -C "user=$user,host=localhost,addr=192.0.2.1,lport=$port" "$@"
 )
 
 # sshd_key_files USER: prints the files with the user's keys, by the settings in the input.

@@ -18,6 +18,7 @@ mod users;
 use muster_doc::Tree;
 
 pub use files::plain_path;
+pub(crate) use order::Settings;
 pub(crate) use script_keys::shell;
 
 use crate::Section;

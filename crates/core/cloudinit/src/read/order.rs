@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use crate::access::lists_rights;
 use crate::draft::Draft;
 use crate::kinds::file::FileStep;
 use crate::kinds::{Position, StepKind};
-use crate::{Folder, Link, Mount, User};
+use crate::{Folder, Link, Mount, Step, User};
 
 /// Mounts, new accounts or package managers read the files whose paths begin with one of these.
 const READ_EARLY: [&str; 22] = [
@@ -33,6 +34,48 @@ const READ_EARLY: [&str; 22] = [
     "/etc/skel/",
     "/etc/ssl/",
     "/etc/yum",
+];
+
+/// These files of `/etc` also precede the packages.
+const BEFORE_PACKAGES: [&str; 35] = [
+    // The scripts of packages read them.
+    "/etc/dbconfig-common/",
+    "/etc/debconf.conf",
+    "/etc/default/grub",
+    "/etc/default/locale",
+    "/etc/dkms/",
+    "/etc/dracut",
+    "/etc/hostname",
+    "/etc/initramfs-tools/",
+    "/etc/kernel",
+    "/etc/locale",
+    "/etc/localtime",
+    "/etc/mailname",
+    "/etc/needrestart/",
+    "/etc/postgresql-common/createcluster",
+    "/etc/rpm/",
+    "/etc/sysusers.d/",
+    "/etc/timezone",
+    // Accounts and mounts need them.
+    "/etc/ceph/",
+    "/etc/davfs2/",
+    "/etc/fuse.conf",
+    "/etc/idmapd.conf",
+    "/etc/iscsi/",
+    "/etc/krb5",
+    "/etc/multipath",
+    "/etc/nfs.conf",
+    "/etc/nfsmount.conf",
+    "/etc/nscd.conf",
+    "/etc/nslcd.conf",
+    "/etc/sssd/",
+    "/etc/subgid",
+    "/etc/subuid",
+    // They belong to what runs already.
+    "/etc/dbus-1/",
+    "/etc/muster/",
+    "/etc/ssh/",
+    "/etc/systemd/",
 ];
 
 /// Where the steps of `write_files`, and those for packages, are among the steps of cloud-config.
@@ -90,6 +133,53 @@ pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, mut list: Vec
         (*rank, path.map(|path| path.matches('/').count()))
     });
     ranked.into_iter().map(|(_, draft)| draft).collect()
+}
+
+/// The files in `/etc` that move behind the packages, since a package does not set itself up if it finds settings in its place.
+/// They move when the steps have their hashes: the hash of a unit or reload depends on the order of its files, and nodes store it.
+pub(crate) struct Settings {
+    /// For each step up to the last one that installs packages, whether it moves.
+    moves: Vec<bool>,
+}
+
+impl Settings {
+    pub(crate) fn among(drafts: &[Draft]) -> Self {
+        let installs = |draft: &Draft| match &draft.kind {
+            StepKind::Repository(repository) => repository.is_first,
+            kind => matches!(kind, StepKind::Packages(_) | StepKind::PackageFile(_)),
+        };
+        let early = &drafts[..drafts.iter().rposition(installs).map_or(0, |last| last + 1)];
+        let undeferred = early.iter().filter(|draft| draft.is_deferred == Some(false));
+        let undeferred: BTreeSet<&String> = undeferred.filter_map(|draft| draft.kind.place()).collect();
+        let mounts: Vec<&Mount> = early
+            .iter()
+            .filter_map(|draft| if let StepKind::Mount(mount) = &draft.kind { Some(mount) } else { None })
+            .collect();
+
+        let moves = |draft: &Draft| {
+            let Some(path) = draft.kind.place() else { return false };
+            let folder = format!("{path}/");
+            let is_needed = |start: &&str| folder.starts_with(start) || start.starts_with(&folder);
+            path.starts_with("/etc/")
+                && !READ_EARLY.iter().chain(&BEFORE_PACKAGES).any(is_needed)
+                && !mounts.iter().any(|mount| is_read_by(mount, path))
+                && !undeferred.contains(path)
+                // Access must end even if the packages fail.
+                && !lists_rights(path)
+        };
+        Self { moves: early.iter().map(moves).collect() }
+    }
+
+    pub(crate) fn move_behind_packages(self, mut steps: Vec<Step>) -> Vec<Step> {
+        let later = steps.split_off(self.moves.len());
+        let mut early: Vec<(bool, Step)> = self.moves.into_iter().zip(steps).collect();
+        early.sort_by_key(|(moves, _)| *moves);
+        early.into_iter().map(|(_, step)| step).chain(later).collect()
+    }
+}
+
+fn is_read_by(mount: &Mount, path: &str) -> bool {
+    mount.device == path || mount.options.contains(path)
 }
 
 fn rank_of_listed(draft: &Draft) -> Rank {
@@ -242,7 +332,7 @@ impl<'a> Layout<'a> {
     }
 
     fn rank_of_file(&self, path: &str, may_wait: bool, may_extend_package: bool) -> Rank {
-        if self.mounts.iter().any(|(mount, _)| mount.device == path || mount.options.contains(path)) {
+        if self.mounts.iter().any(|(mount, _)| is_read_by(mount, path)) {
             return Rank::Files;
         }
         let folder = Path::new(path).parent().unwrap_or(Path::new("/"));

@@ -1,6 +1,7 @@
 //! Units, reloads and software on a used host, with the real systemd, apt, tar and pip.
 
 mod commands;
+mod daemons;
 mod downloads;
 mod late_failures;
 mod released;

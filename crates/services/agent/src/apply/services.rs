@@ -1,15 +1,19 @@
-//! Waits for systemd to start the node, and restarts services that were running when the node was configured but have
-//! stopped.
+//! Starts the services that no step starts: the daemons of new packages, and those that were running when the node was
+//! configured but have stopped. Also waits for systemd to start the node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::StepOutcome;
+use muster_cloudinit::{Execution, Purpose, Step, StepKind, UnitState};
 
 use super::limit::format_duration;
+use super::steps::kinds::software::packages::daemons;
 use super::steps::services::{self, is_starting};
-use crate::apply::step_runner::Worker;
+use super::steps::systemd::{self, Rest};
+use super::steps::{StepError, undo};
+use crate::apply::step_runner::{Mode, Worker};
 use crate::apply::subprocess::StepLog;
 
 /// The name of the step in progress reports; it is not part of the document.
@@ -26,6 +30,66 @@ enum Waited {
 }
 
 impl Worker {
+    /// The position of the first step that may need the daemons of packages.
+    pub(super) fn first_user_of_daemons(&self) -> usize {
+        let steps = &self.document.steps;
+        let user = steps.iter().position(|step| matches!(step.purpose(), Purpose::Command | Purpose::Service));
+        user.unwrap_or(steps.len())
+    }
+
+    /// Whether a step from this position up to that one has yet to write something in `/etc`.
+    fn awaits_settings(&self, after: usize) -> bool {
+        let is_due_setting = |step: &Step| {
+            !installs(step)
+                && step.effects().iter().filter_map(|effect| effect.item.path()).any(|path| path.starts_with("/etc/"))
+                && self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_none())
+        };
+        self.document.steps[..self.first_user_of_daemons()].iter().skip(after).any(is_due_setting)
+    }
+
+    /// Runs before each step that is not skipped.
+    pub(super) fn hold_new_daemons(&self, index: usize) -> Result<(), StepError> {
+        if installs(&self.document.steps[index]) && self.awaits_settings(index) {
+            daemons::hold(&self.shared.machine, &self.document.steps)?;
+        }
+        Ok(())
+    }
+
+    /// Also starts those of an earlier run that was killed, has failed, or was only a stage. A revert leaves them to the next run.
+    pub(super) async fn start_new_daemons(&self) {
+        let machine = &self.shared.machine;
+        if !daemons::is_holding(machine) || self.mode == Mode::Boot || self.run.is_return || self.awaits_settings(0) {
+            return;
+        }
+        match daemons::start(machine).await {
+            Ok(failed) => {
+                for unit in failed {
+                    self.run.warn(format!("{unit} of a new package does not start; see `journalctl -u {unit}`"));
+                }
+            }
+            Err(error) => self.run.warn(format!("the daemons of new packages may not run: {}", error.one_line())),
+        }
+    }
+
+    /// systemd tests the conditions of a unit only when it is started, and the steps may have fulfilled them.
+    pub(super) async fn retry_conditions(&self) {
+        if self.run.changed() == 0 {
+            return;
+        }
+        let machine = systemd::with_current_units(&self.shared.machine, &self.document.steps);
+        for step in &self.document.steps {
+            if let StepKind::Unit(unit) = &step.kind
+                && unit.state == UnitState::Running
+                && !unit.is_template()
+                && systemd::status(&machine, &unit.name)
+                    .is_ok_and(|found| found.live.rest == Some(Rest::UnmetCondition))
+            {
+                // Its health check reports a failure.
+                undo::systemctl(&machine, &["start", "--", &unit.name]).await;
+            }
+        }
+    }
+
     /// Restarts services that were running when this document was last done but have stopped. While the node is booting,
     /// systemd may still start them itself.
     pub(super) async fn start_services(&self) {
@@ -115,6 +179,10 @@ impl Worker {
             tracing::warn!(%error, "cannot store the list of running services");
         }
     }
+}
+
+fn installs(step: &Step) -> bool {
+    matches!(step.execution(), Execution::PackageManager(_))
 }
 
 /// Runs on a separate thread, so that the agent can answer requests meanwhile.

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use muster_api::check_text::{one_line, reason_in};
-use muster_api::{Check, CheckKind, MysqlLogin};
+use muster_api::{CheckKind, MysqlLogin};
 use muster_http_api::{UrlError, http_get, resolve_and_connect};
-use muster_program::{Finished, Program, RunError, Systemctl};
+use muster_program::{Finished, Program, RunError};
 use muster_stdx::chain;
 use muster_sys::session::End;
 use muster_transport::{LoginError, mysql_login};
@@ -19,14 +19,8 @@ use crate::exec::Account;
 const NETWORK_LONGEST: Duration = Duration::from_secs(5);
 /// Commands may query databases and queues, which takes longer.
 const COMMAND_LONGEST: Duration = Duration::from_secs(30);
-/// All checks wait for this call.
-const ALL_UNITS_LONGEST: Duration = Duration::from_secs(1);
 /// Exit code of `getent` for an unknown name.
 const NAME_NOT_FOUND: i32 = 2;
-/// Fails with the state of the unit `$0`, and the last lines of its log.
-const UNIT_IS_ACTIVE: &str = r#"state=$(systemctl is-active -- "$0") && exit
-echo "$0 is $state: $(journalctl --quiet --output=cat --lines=2 _SYSTEMD_UNIT="$0" | tr '\n' ' ')"
-exit 1"#;
 
 /// Why an attempt failed.
 #[derive(Debug)]
@@ -54,31 +48,18 @@ pub(crate) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Mis
         },
         CheckKind::Url { url } => ask(url).await,
         CheckKind::Command { command } => execute(command).await,
-        CheckKind::Unit { name } => execute(&["sh", "-c", UNIT_IS_ACTIVE, name].map(str::to_owned)).await,
+        CheckKind::Unit { name } => check_unit(name).await,
         CheckKind::Mysql(login) => log_in(login, address).await,
     }
 }
 
-/// The units among these checks that are active, by a single call of `systemctl`. All others need an attempt of their own.
-pub(super) async fn active_units(checks: &[Check]) -> Vec<&String> {
-    let names: Vec<&String> = checks
-        .iter()
-        .filter_map(|check| if let CheckKind::Unit { name } = &check.kind { Some(name) } else { None })
-        .collect();
-    if names.is_empty() {
-        return names;
-    }
-    let arguments: Vec<&str> = ["is-active", "--"].into_iter().chain(names.iter().map(|name| name.as_str())).collect();
-    let question = Systemctl::default().within(ALL_UNITS_LONGEST).program(&arguments).keeping_tail();
-    question.run().await.map(|answer| active_among(names, &answer.text())).unwrap_or_default()
-}
-
-/// `states` has no names, so it says nothing if a line is missing or a message is among them.
-pub(super) fn active_among<T>(names: Vec<T>, states: &str) -> Vec<T> {
-    if states.lines().count() != names.len() || states.contains(' ') {
-        return Vec::new();
-    }
-    names.into_iter().zip(states.lines()).filter(|(_, state)| *state == "active").map(|(name, _)| name).collect()
+/// Fails with the state of the unit or of its part, and the last lines of that log.
+async fn check_unit(name: &str) -> Result<(), Miss> {
+    let Some(unit) = super::units::fault(name).await.map_err(Miss::NotYet)? else { return Ok(()) };
+    let words = ["journalctl", "--quiet", "--output=cat", "--lines=2", &format!("_SYSTEMD_UNIT={}", unit.id)];
+    let log = run(&words.map(str::to_owned)).await.map(|log| log.text()).unwrap_or_default();
+    let separator = if log.trim().is_empty() { "" } else { ": " };
+    Err(Miss::NotYet(one_line(&format!("{} is {}{separator}{log}", unit.id, unit.activity))))
 }
 
 async fn log_in(MysqlLogin { database, user, password }: &MysqlLogin, address: IpAddr) -> Result<(), Miss> {

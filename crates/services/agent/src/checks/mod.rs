@@ -3,6 +3,7 @@
 pub(crate) mod attempt;
 mod last_results;
 pub(crate) mod routes;
+mod units;
 
 #[cfg(test)]
 mod tests;
@@ -73,12 +74,12 @@ async fn watch(
     last: &LastHealth,
 ) {
     let attempts = Semaphore::new(ATTEMPTS_MAX);
-    let active = attempt::active_units(checks).await;
+    let working = units::working(checks).await;
     let mut running: FuturesUnordered<_> = checks
         .iter()
         .enumerate()
         .map(|(index, check)| {
-            let has_just_passed = matches!(&check.kind, CheckKind::Unit { name } if active.contains(&name));
+            let has_just_passed = matches!(&check.kind, CheckKind::Unit { name } if working.contains(&name.as_str()));
             Watched { index, check, address, events, outcomes, last, attempts: &attempts }
                 .until_decided(has_just_passed)
         })

@@ -344,10 +344,20 @@ async fn how_checks_went_last_is_remembered() {
 }
 
 #[test]
-fn states_of_units_count_only_if_each_has_one() {
-    let active = |states| super::attempt::active_among(vec!["a", "b"], states);
-    assert_eq!(active("failed\nactive\n"), ["b"]);
-    for states in ["active\n", "Invalid unit name\nactive\n", "activating\ninactive\n"] {
-        assert_eq!(active(states), [""; 0], "{states}");
+fn a_unit_may_rest_unless_it_has_failed_or_muster_holds_it_back() {
+    let skipped = "ConditionResult=no ConditionTimestampMonotonic=7";
+    let oneshot = "Type=oneshot RemainAfterExit=no";
+    for (properties, works) in [
+        ("ActiveState=reloading".to_owned(), true),
+        ("ActiveState=activating".to_owned(), false),
+        ("ActiveState=inactive ConditionResult=no ConditionTimestampMonotonic=0".to_owned(), false),
+        (format!("ActiveState=inactive {skipped}"), true),
+        (format!("ActiveState=inactive {skipped} {oneshot} Result=success DropInPaths=/a.d/muster-data.conf"), false),
+        (format!("ActiveState=inactive {oneshot} Result=success"), true),
+        (format!("ActiveState=failed {oneshot} Result=exit-code"), false),
+        ("ActiveState=inactive Type=oneshot RemainAfterExit=yes Result=success".to_owned(), false),
+    ] {
+        let block = format!("Id=a.service LoadState=loaded {properties}").replace(' ', "\n");
+        assert_eq!(crate::apply::steps::systemd::Status::parse_all(&block)[0].works(), works, "{properties}");
     }
 }

@@ -2,16 +2,25 @@
 
 #![expect(clippy::needless_pass_by_value, reason = "the template engine passes named arguments by value")]
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use muster_doc::template::{Environment, Kwargs, Rest, TemplateError, Value, ValueKind, error_with_hint};
+use muster_doc::template::{
+    self, Environment, Kwargs, Rest, TemplateError, TemplateState, Value, ValueKind, ValueOrKwargs, error_with_hint,
+};
 
 type Pairs = Vec<(Value, Value)>;
 
 /// Limits the result of `product`.
 const ITEMS_MAX: usize = 100_000;
 
+/// The test of `selectattr` and `rejectattr` if they are given none.
+const SWITCHED_ON: &str = "switched_on";
+
 pub(super) fn add(environment: &mut Environment<'static>) {
+    environment.add_test(SWITCHED_ON, |value: &Value| value.is_true() && !is_negative_word(&value.to_string()));
+    environment.add_filter("selectattr", selectattr);
+    environment.add_filter("rejectattr", rejectattr);
     environment.add_filter("combine", combine);
     environment.add_filter("dict2items", |mapping: &Value, named: Kwargs| -> Result<Value, TemplateError> {
         let names = key_names(&named)?;
@@ -55,6 +64,31 @@ pub(super) fn add(environment: &mut Environment<'static>) {
         Some(text) => text.contains(&part.to_string()),
         None => whole.try_iter().is_ok_and(|mut items| items.any(|item| item == *part)),
     });
+}
+
+/// Whether YAML 1.1, which Ansible reads, has this word for false.
+pub(crate) fn is_negative_word(text: &str) -> bool {
+    ["no", "off", "false"].iter().any(|word| text.trim().eq_ignore_ascii_case(word))
+}
+
+fn selectattr(
+    state: &mut TemplateState<'_, '_>,
+    items: Value,
+    attribute: Cow<'_, str>,
+    test: Option<Cow<'_, str>>,
+    arguments: Rest<ValueOrKwargs>,
+) -> Result<Vec<Value>, TemplateError> {
+    template::selectattr(state, items, attribute, test.or(Some(SWITCHED_ON.into())), arguments)
+}
+
+fn rejectattr(
+    state: &mut TemplateState<'_, '_>,
+    items: Value,
+    attribute: Cow<'_, str>,
+    test: Option<Cow<'_, str>>,
+    arguments: Rest<ValueOrKwargs>,
+) -> Result<Vec<Value>, TemplateError> {
+    template::rejectattr(state, items, attribute, test.or(Some(SWITCHED_ON.into())), arguments)
 }
 
 /// Each item once, without the `excluded` ones.

@@ -1,7 +1,7 @@
 //! Provides functions and filters for templates: node lookups, and helpers for cloud-config.
 
 mod allocation;
-mod collection_filters;
+pub(crate) mod collection_filters;
 pub(crate) mod filters;
 mod format_filters;
 mod key_filters;

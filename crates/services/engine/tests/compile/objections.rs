@@ -96,6 +96,14 @@ fn values_that_cannot_be_meant_are_refused() {
             ("files: { /run: { source: marked.sh } }", "byte order mark"),
             ("files: { /a: { source: vault } }", "ansible-vault view"),
             ("files: { /a: { source: pointer } }", "git lfs pull"),
+            ("files: { /etc/cron.d/a: '@daily root date' }", "line break"),
+            ("files: { /etc/cron.d/a.job: \"@daily root date\\n\" }", "no dot"),
+            ("files: { /etc/cron.d/a: \"0 3 * * * /bin/date -u\\n\" }", "without a user"),
+            ("files: { /etc/cron.d/a: { content: \"@daily ann date\\n\", owner: ann } }", "remove `owner`"),
+            ("files: { /etc/crontab: { content: \"@daily root date\\n\", mode: '0664' } }", "writable"),
+            ("files: { /etc/cron.daily/a: date }", "0755"),
+            ("files: { /etc/cron.daily/a.sh: { link: /opt/a } }", "no dot"),
+            ("files: { /etc/cron.d: { source: recipes/app } }", "no dot"),
         ],
     );
 }
@@ -113,6 +121,7 @@ fn values_that_can_be_meant_are_accepted() {
         "users: { anna: { hashed_passwd: abJnggxhB/yWI } }",
         "files: { /etc/a: { content: ./app.conf, verbatim: true }, /etc/b: /bin/sh, /etc/c: example.org }",
         "cloud_init: { write_files: [{ path: /etc/a, content: app.conf, verbatim: true }] }",
+        "files: { /etc/cron.d/a: \"A=b\\n@daily root date\\n# end\", /etc/cron.daily/b: { content: date, mode: '0700' } }",
         "files: { /run.py: { source: windows.py }, /run.sh: { source: windows.sh, verbatim: true } }",
     ] {
         let compiled = compile(&folder, group);

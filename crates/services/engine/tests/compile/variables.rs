@@ -39,6 +39,18 @@ fn filters_give_the_results_of_ansible() {
 }
 
 #[test]
+fn an_item_that_says_no_is_not_selected() {
+    let top = "vars: { sites: [{ id: a, enabled: no }, { id: b, enabled: yes }, { id: c, enabled: Off }, { id: d }] }";
+    for (filter, expected) in
+        [("selectattr('enabled')", "b"), ("rejectattr('enabled')", "acd"), ("selectattr('id', 'eq', 'a')", "a")]
+    {
+        let compiled =
+            compiled(&cluster(top, &format!("{{{{ vars.sites | {filter} | map(attribute='id') | join }}}}")));
+        assert_eq!((content(&compiled).as_str(), warnings(&compiled).as_str()), (expected, ""), "{filter}");
+    }
+}
+
+#[test]
 fn variables_use_others_and_secrets_whose_text_is_never_evaluated() {
     let top = "secrets: { db: env:DB }\nvars: { url: '{{ vars.login }}@{{ node.name }}:{{ vars.ports[0] + 1 }}', \
                login: 'app:{{ secrets.db }}', ports: '{{ [vars.port] }}', port: 80 }";
@@ -87,6 +99,11 @@ fn what_ansible_would_read_differently_gets_a_warning() {
             "",
             "files: { /a: { content: '{% if item.open %}open{% endif %}', each: [{ open: no }] } }",
             "`item.open` is the text",
+        ),
+        (
+            "vars: { sites: [{ open: no }] }",
+            "files: { /a: { content: a, each: '{{ vars.sites if vars.sites[0].open else [] }}' } }",
+            "`vars.sites[0].open` is the text",
         ),
         ("secrets: { token: env:TOKEN }", "recipe: app", "write `app/token`"),
         ("", "files: { /a: { content: a, validate: visudo -cf %s } }", "$MUSTER_FILE"),

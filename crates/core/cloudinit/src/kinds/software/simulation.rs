@@ -1,6 +1,5 @@
 //! Asks apt or dnf what else an installation would do. Agents and hosts without an agent run the same script.
 
-use muster_types::host_facts;
 use muster_types::shell::quote;
 
 use crate::Package;
@@ -42,7 +41,7 @@ pub fn parse(output: &str) -> Vec<Consequence> {
 
 /// Prints the packages that go with this one, each in a line.
 pub fn removal_script(name: &str) -> String {
-    format!("{}set -- {}\n{}", host_facts::shell_variables(), quote(name), include_str!("removal.sh"))
+    crate::host::script(&format!("set -- {}\n{}", quote(name), include_str!("removal.sh")))
 }
 
 pub fn parse_removal(name: &str, output: &str) -> Vec<Consequence> {

@@ -11,10 +11,9 @@ name_active_unit() {
     done
 }
 
-# Fails if apt cannot install the arguments. Without its caches, apt writes no file.
+# Fails if apt cannot install the arguments.
 simulate() {
-    plan=$(apt-get --simulate --quiet --allow-downgrades -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
-        -o Dir::Log::Planner= install -- "$@" 2>/dev/null) || return
+    plan=$(apt_simulate --allow-downgrades install -- "$@" 2>/dev/null) || return
     printf '%s\n' "$plan" | sed -n 's/^Remv \([^ ]*\).*/removes \1/p'
     for name in $(printf '%s\n' "$plan" | sed -n 's/^Inst \([^ ]*\) \[.*/\1/p'); do
         case " $*" in *" $name="*) continue ;; esac
@@ -27,7 +26,8 @@ with_apt() {
     for package; do
         name=${package%%[=/]*}
         case $package in *=*) new=${package#*=} ;; *) new='*' ;; esac
-        old=$(package_version "$name")
+        # Only apt knows the version of a release.
+        case $package in */*) old='' ;; *) old=$(package_version "$name") ;; esac
         # shellcheck disable=SC2254
         case $old in
         '') ;;
@@ -56,7 +56,7 @@ with_dnf() {
     done
     [ -n "$missing" ] || return
     # shellcheck disable=SC2086
-    dnf --cacheonly --assumeno --setopt=strict=False '--setopt=*.skip_if_unavailable=True' install $missing 2>/dev/null | awk '
+    dnf ${dnf_settings:?} --cacheonly --assumeno --setopt=strict=False '--setopt=*.skip_if_unavailable=True' install $missing 2>/dev/null | awk '
         /^[^ ]/ || NF == 0 { section = $1; next }
         $1 == "replacing" { sub(/\.[^.]*$/, "", $2); if ($2 != name) print "removes", $2; next }
         /^ [^ ]/ { name = $1; if (NF < 3) { getline rest; $0 = $0 rest } }

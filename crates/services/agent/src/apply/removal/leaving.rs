@@ -6,6 +6,7 @@ use muster_cloudinit::{Effect, Item};
 use super::Stage;
 use super::list::{Entry, List, MAY_DELETE_DATA, Transition};
 use crate::apply::steps::StepError;
+use crate::apply::steps::kinds::unit;
 use crate::apply::steps::undo::{self, Assessment, Ledger, Restored, SharedFiles, Undoer};
 
 const BY_LEDGER: &str = "it is undone or listed with the remaining records of the ledger";
@@ -44,6 +45,8 @@ impl List {
         // The password for sudo may have changed, so a repetition could fail.
         let reloaded = list.run_reloads(undoer).await;
         list.undo_stage(undoer, Stage::AfterFiles, &mut report).await;
+        let units = unit::takeover::restore_ended(undoer.machine).await;
+        remaining.extend(units.unwrap_or_else(|error| vec![format!("the former units: {}", error.one_line())]));
 
         remaining.extend(reloaded.err().map(|error| format!("the reloads of removed files: {}", error.one_line())));
         remaining.extend(list.entries.iter().filter_map(|entry| unrecorded_remainder(undoer, entry)));
@@ -123,7 +126,9 @@ fn unrecorded_remainder(undoer: &Undoer<'_>, entry: &Entry) -> Option<String> {
     let reason = match undoer.assess(&entry.effect).ok()? {
         Assessment::Stays(reason) | Assessment::OnRequest(reason) => reason,
         Assessment::Undo(_) if matches!(item, Item::Ensured(_)) => "its `undo` has not run",
-        Assessment::Undo(_) | Assessment::Shared => entry.reason.as_deref().filter(|reason| *reason != BY_LEDGER)?,
+        Assessment::Undo(_) | Assessment::TakeOut(_) | Assessment::Shared => {
+            entry.reason.as_deref().filter(|reason| *reason != BY_LEDGER)?
+        }
         Assessment::Gone | Assessment::WithFolder => return None,
     };
     Some(format!("{item}: {}", entry.kept(reason).reason))

@@ -19,7 +19,7 @@ pub(super) mod needrestart;
 mod refusals;
 mod safe_path;
 pub(super) mod services;
-pub(super) mod systemd;
+pub(crate) mod systemd;
 pub(crate) mod undo;
 
 #[cfg(test)]
@@ -34,9 +34,10 @@ pub(super) use dependents::Dependents;
 pub(super) use directory::look_up_accounts;
 pub(crate) use error::StepError;
 pub(super) use files::digest_of;
-pub(super) use grants::expire;
+pub(super) use grants::revocation::expire;
 pub(super) use grants::sudo::SudoRight;
-pub(crate) use grants::{Grants, StoredDocument, given_by, possibly_given};
+pub(crate) use grants::terms::Terms;
+pub(crate) use grants::{Grants, StoredDocument, given_by};
 pub(super) use kinds::file::append::earlier as earlier_addition;
 pub(super) use kinds::system::power_state::PowerDue;
 pub(super) use kinds::users::{ensure_authorized_keys, has_shared_keys};

@@ -29,7 +29,16 @@ fn is_lasting(error: &StepError) -> bool {
 /// Whether an earlier step may remove the cause of the error.
 fn may_remove(before: &Step, step: &Step, error: &StepError) -> bool {
     match (&before.kind, error) {
-        (_, StepError::SudoRules { .. } | StepError::NeededPackage { .. }) => false,
+        (_, StepError::SudoRules { .. } | StepError::NeededPackage { .. })
+        | (
+            StepKind::Packages(_) | StepKind::Repository(_),
+            StepError::Folder { .. }
+            | StepError::Special { .. }
+            | StepError::Link { .. }
+            | StepError::Shared { .. }
+            | StepError::Read { .. }
+            | StepError::Write { .. },
+        ) => false,
         (StepKind::Absent(Absent(path)), StepError::MountHides { point, .. }) => Path::new(path).starts_with(point),
         (_, StepError::MountHides { .. }) => before.purpose() == Purpose::BootCommand,
         _ if before.execution() != Execution::Brief => true,

@@ -1,6 +1,7 @@
 //! Asks systemd about units, and passes orders to it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use muster_cloudinit::{Step, StepKind};
 use muster_program::Systemctl;
@@ -10,18 +11,19 @@ use serde::{Deserialize, Serialize};
 use crate::apply::steps::{Context, Machine, StepError};
 use crate::apply::subprocess;
 
-const PROPERTIES: &str =
-    "--property=Id,LoadState,ActiveState,UnitFileState,InvocationID,StateChangeTimestampMonotonic,Triggers";
+pub(crate) const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,UnitFileState,InvocationID,\
+    StateChangeTimestampMonotonic,Triggers,TriggeredBy,WantedBy,RequiredBy,BoundBy,Wants,Requires,ConsistsOf,FragmentPath,\
+    DropInPaths,Type,RemainAfterExit,Result,ExecMainExitTimestampMonotonic,ConditionResult,ConditionTimestampMonotonic";
 
 /// The state of a unit, or of all instances of a template.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(in crate::apply) struct Status {
+pub(crate) struct Status {
     /// The unit's own name, also if it was found by an alias.
-    pub(in crate::apply) id: String,
+    pub(crate) id: String,
     pub(in crate::apply) exists: bool,
     pub(in crate::apply) is_masked: bool,
     /// `ActiveState`, such as `activating` or `failed`.
-    pub(in crate::apply) activity: String,
+    pub(crate) activity: String,
     /// `UnitFileState`, such as `static` or `disabled`.
     pub(in crate::apply) file_state: String,
     /// The unit or those of its instances that run, start or stop.
@@ -31,9 +33,83 @@ pub(in crate::apply) struct Status {
     pub(in crate::apply) last_change: String,
     /// The units that it starts, if it is a socket, timer or path.
     pub(in crate::apply) triggers: Vec<String>,
+    #[serde(skip)]
+    pub(crate) live: Live,
+}
+
+/// The part of a status that no record has.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Live {
+    /// The units for which it stands, such as the instances behind `postgresql.service`.
+    pub(crate) parts: Vec<String>,
+    pub(in crate::apply) rest: Option<Rest>,
+    /// Whether its program has ended at least once since the boot.
+    pub(in crate::apply) has_run: bool,
+    /// Whether another unit starts it.
+    pub(in crate::apply) is_pulled_in: bool,
+    /// When it has last started, reloaded or stopped, by the monotonic clock.
+    pub(in crate::apply) changed_at: Option<Duration>,
+    /// Its unit file.
+    pub(in crate::apply) file: String,
+}
+
+/// Why it is no failure that a unit is not active.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::apply) enum Rest {
+    /// It ends when it has done its work, and its last run has not failed.
+    Oneshot,
+    UnmetCondition,
+}
+
+impl Live {
+    fn parse(block: &str) -> Self {
+        let value = |key| property(block, key);
+        let time = |key| value(key).parse().ok().filter(|micros| *micros > 0).map(Duration::from_micros);
+
+        let instances = value("Id").replace(".service", "@");
+        let is_part = |name: &&str| {
+            (name.starts_with(&instances) || value("Id").ends_with(".target"))
+                && ["Wants", "Requires"].iter().flat_map(|key| value(key).split(' ')).any(|wanted| wanted == *name)
+        };
+
+        let is_skipped = value("ConditionResult") == "no" && time("ConditionTimestampMonotonic").is_some();
+        let rest = match value("ActiveState") {
+            _ if value("LoadState") != "loaded" => None,
+            // The conditions in Muster's own drop-ins say that the unit lacks its files or its data.
+            "inactive" if is_skipped => (!value("DropInPaths").contains("/muster-")).then_some(Rest::UnmetCondition),
+            "inactive" | "activating" if value("Type") == "oneshot" && value("RemainAfterExit") == "no" => {
+                (value("Result") == "success").then_some(Rest::Oneshot)
+            }
+            _ => None,
+        };
+
+        Self {
+            parts: value("ConsistsOf").split_whitespace().filter(is_part).map(str::to_owned).collect(),
+            rest,
+            has_run: time("ExecMainExitTimestampMonotonic").is_some(),
+            is_pulled_in: ["WantedBy", "RequiredBy", "BoundBy", "TriggeredBy"].iter().any(|key| !value(key).is_empty()),
+            changed_at: time("StateChangeTimestampMonotonic"),
+            file: value("FragmentPath").to_owned(),
+        }
+    }
+}
+
+/// Empty if the block lacks it.
+fn property<'a>(block: &'a str, key: &str) -> &'a str {
+    block.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap_or("")
 }
 
 impl Status {
+    /// Reads the output of `systemctl show` with `PROPERTIES`.
+    pub(crate) fn parse_all(output: &str) -> Vec<Self> {
+        output.split("\n\n").map(Self::parse).filter(|status| !status.id.is_empty()).collect()
+    }
+
+    /// Whether it runs, or rightly does not. This says nothing about its parts.
+    pub(crate) fn works(&self) -> bool {
+        matches!(self.activity.as_str(), "active" | "reloading" | "refreshing") || self.live.rest.is_some()
+    }
+
     pub(in crate::apply) fn is_active(&self) -> bool {
         !self.active.is_empty()
     }
@@ -43,7 +119,7 @@ impl Status {
     }
 
     fn parse(block: &str) -> Self {
-        let value = |key: &str| block.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap_or("");
+        let value = |key| property(block, key);
         let id_if = |holds: bool| if holds { vec![value("Id").to_owned()] } else { Vec::new() };
         Self {
             id: value("Id").to_owned(),
@@ -55,6 +131,7 @@ impl Status {
             enabled: id_if(value("UnitFileState") == "enabled"),
             last_change: format!("{} {}", value("InvocationID"), value("StateChangeTimestampMonotonic")),
             triggers: value("Triggers").split_whitespace().map(str::to_owned).collect(),
+            live: Live::parse(block),
         }
     }
 }
@@ -97,6 +174,15 @@ pub(in crate::apply) fn status(machine: &Machine, name: &str) -> Result<Status, 
     Ok(found)
 }
 
+/// The parts of a unit that should run, and do not.
+pub(in crate::apply) fn stopped_parts(machine: &Machine, status: &Status) -> Result<Vec<String>, StepError> {
+    if status.live.parts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let parts = show(machine, &status.live.parts.iter().map(String::as_str).collect::<Vec<_>>())?;
+    Ok(parts.into_iter().filter(|part| !part.is_active() && !part.works()).map(|part| part.id).collect())
+}
+
 /// The services, sockets, timers and paths that are active.
 pub(in crate::apply) fn active_units(machine: &Machine) -> Result<BTreeSet<String>, StepError> {
     let arguments =
@@ -119,8 +205,7 @@ fn unit_with_alias(machine: &Machine, alias: &str) -> Option<String> {
 }
 
 fn show(machine: &Machine, patterns: &[&str]) -> Result<Vec<Status>, StepError> {
-    let output = ask(machine, &[&["show", PROPERTIES, "--"], patterns].concat())?;
-    Ok(output.split("\n\n").map(Status::parse).filter(|status| !status.id.is_empty()).collect())
+    Ok(Status::parse_all(&ask(machine, &[&["show", PROPERTIES, "--"], patterns].concat())?))
 }
 
 /// Blocks until `systemctl` has ended, and returns its output. Without systemd, there is none.

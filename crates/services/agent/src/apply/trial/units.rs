@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::commands::HAS_RUN;
 use super::stored::{Configuration, UNITS_FILE};
 use crate::apply::Shared;
+use crate::apply::steps::kinds::unit;
 use crate::apply::steps::{Machine, systemd};
 use crate::node::records::{self, Loss};
 
@@ -130,11 +131,10 @@ impl Shared {
             let before = record.before.get(&name).cloned().unwrap_or_default();
             let may_stop = may_stop || record.of_host.contains(&name);
             let is_started = may_stop && matches!(before.activity.as_str(), "" | "inactive") && !before.is_enabled;
-            let orders = [
-                ("disable", is_started && now.is_enabled),
-                ("stop", is_started),
-                ("reset-failed", !before.has_failed()),
-            ];
+            if is_started && now.is_enabled {
+                unit::boot::disable(&self.machine, &name).ok();
+            }
+            let orders = [("stop", is_started), ("reset-failed", !before.has_failed())];
             for (verb, _) in orders.into_iter().filter(|(_, is_due)| *is_due) {
                 // A unit that is no longer loaded needs none of them. The checks find what else has failed.
                 systemd::ask(&self.machine, &[verb, "--quiet", "--", &name]).ok();

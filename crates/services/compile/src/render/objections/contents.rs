@@ -10,7 +10,7 @@ use muster_cloudinit::content::{ContentHash, EntryKind};
 use muster_doc::{Diagnostic, Tree, codes};
 use muster_recipe::CopySource;
 
-use super::{list, text, value};
+use super::{cron, list, text, value};
 use crate::files::{Files, Oddity};
 use crate::from_recipe::pieces::VERBATIM;
 use crate::load::layers::Folders;
@@ -19,6 +19,9 @@ use crate::render::private_files::is_set;
 
 /// A shell reads the commands in these files and folders, and takes a carriage return for a part of the last word.
 const SHELL_TEXTS: [&str; 3] = ["/etc/cron.d", "/etc/crontab", "/etc/profile.d"];
+
+const DEFAULT_MODE: u32 = 0o644;
+const PROGRAM_MODE: u32 = 0o755;
 
 /// `file` is an entry of `write_files`.
 pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
@@ -39,12 +42,24 @@ pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
             format!("to copy that file, write `{{ source: {written} }}` under `files`, or `template` to render it"),
         )
     } else {
-        let (problem, remedy) = mistake(Oddity::of(&bytes)?, path, is_executable(file))?;
+        // Appended text keeps the mode of its file.
+        let mode = mode_of(file).or((!is_set(file, "append")).then_some(DEFAULT_MODE));
+        let for_cron = cron::File { path, content: Some(&bytes), mode, owner: text(file, "owner") };
+        let odd = Oddity::of(&bytes).and_then(|oddity| mistake(oddity, path, is_executable(file)));
+        let (problem, remedy) = odd.or_else(|| cron::mistake(&for_cron))?;
         (problem.to_owned(), remedy.to_owned())
     };
     // The span of a template is its whole file.
     let place = if written.contains('\n') { value(file, "path")? } else { content };
     Some(objection(path, &problem, &remedy).at(place.span, "this file"))
+}
+
+/// The same for a link or download, of which only the name is known.
+pub(super) fn check_step(step: &Tree) -> Option<Diagnostic> {
+    let name = value(step, "name").filter(|_| matches!(text(step, "kind"), "links" | "downloads"))?;
+    let path = name.as_str()?;
+    let (problem, remedy) = cron::mistake(&cron::File { path, ..cron::File::default() })?;
+    Some(Diagnostic::error(codes::VALUE_NOT_MEANT, format!("`{path}` {problem}"), remedy).at(name.span, "this entry"))
 }
 
 /// The same for the files of a copy, by what their scan has found. `part` is its rendered part.
@@ -53,27 +68,35 @@ pub(super) fn check_copy(
     part: &Tree,
     oddities: &BTreeMap<ContentHash, Oddity>,
 ) -> Vec<Diagnostic> {
-    let copy = Placed::of(source, part).filter(|copy| !oddities.is_empty() && !is_set(&copy.entry, VERBATIM));
-    let Some(copy) = copy else { return Vec::new() };
+    let Some(copy) = Placed::of(source, part).filter(|copy| !is_set(&copy.entry, VERBATIM)) else { return Vec::new() };
+    if oddities.is_empty() && !cron::may_read(&copy.path) {
+        return Vec::new();
+    }
     let mut files = Vec::new();
     if let Some(manifest) = source.manifest() {
         for entry in manifest.entries() {
             if let EntryKind::File { content, is_program } = entry.kind
-                && let Some(oddity) = oddities.get(&content.hash)
+                && (oddities.contains_key(&content.hash) || cron::may_read(&copy.path))
             {
-                files.push((String::from_utf8_lossy(&copy.absolute(&entry.path)).into_owned(), *oddity, is_program));
+                files.push((
+                    String::from_utf8_lossy(&copy.absolute(&entry.path)).into_owned(),
+                    content.hash,
+                    is_program,
+                ));
             }
         }
     } else {
-        files.extend(oddities.get(&source.content().hash).map(|oddity| (copy.path.clone(), *oddity, false)));
+        files.push((copy.path.clone(), source.content().hash, false));
     }
 
     // `check` sees those that are in the document.
     let texts: BTreeSet<&str> = list(part, "write_files").iter().skip(1).map(|file| text(file, "path")).collect();
     files.retain(|(path, ..)| !texts.contains(path.as_str()));
-    let found = files.into_iter().filter_map(|(path, oddity, is_program)| {
-        let runs = if copy.setting("permissions").is_some() { is_executable(&copy.entry) } else { is_program };
-        let (problem, remedy) = mistake(oddity, &path, runs)?;
+    let found = files.into_iter().filter_map(|(path, hash, is_program)| {
+        let mode = mode_of(&copy.entry).unwrap_or(if is_program { PROGRAM_MODE } else { DEFAULT_MODE });
+        let for_cron = cron::File { path: &path, content: None, mode: Some(mode), owner: text(&copy.entry, "owner") };
+        let odd = oddities.get(&hash).and_then(|oddity| mistake(*oddity, &path, mode & 0o111 != 0));
+        let (problem, remedy) = odd.or_else(|| cron::mistake(&for_cron))?;
         Some(objection(&path, problem, remedy).at(copy.entry.span, "this entry"))
     });
     found.collect()
@@ -110,7 +133,16 @@ fn mistake(oddity: Oddity, path: &str, is_executable: bool) -> Option<(&'static 
 }
 
 fn is_executable(file: &Tree) -> bool {
-    u32::from_str_radix(text(file, "permissions").trim_start_matches("0o"), 8).is_ok_and(|mode| mode & 0o111 != 0)
+    mode_of(file).is_some_and(|mode| mode & 0o111 != 0)
+}
+
+fn mode_of(file: &Tree) -> Option<u32> {
+    let digits = text(file, "permissions").trim_start_matches("0o");
+    // Programs write 0644 as the decimal number 420.
+    u32::from_str_radix(digits, 8)
+        .ok()
+        .map(|mode| if digits == "420" { DEFAULT_MODE } else { mode })
+        .or_else(|| digits.parse().ok())
 }
 
 /// An absolute path may well be meant for the node, unless it names a file beside the cluster file, or one like `target`.

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod contents;
+mod cron;
 mod exposed_secrets;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -118,7 +119,9 @@ impl Compiled {
     }
 
     fn check_contents(&self, config: &Tree) -> Vec<Diagnostic> {
-        list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders)).collect()
+        let steps = value(config, "muster").map_or(&[][..], |own| list(own, "reload"));
+        let of_files = list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders));
+        of_files.chain(steps.iter().filter_map(contents::check_step)).collect()
     }
 }
 

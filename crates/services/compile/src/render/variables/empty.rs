@@ -12,8 +12,9 @@ use muster_doc::{Diagnostic, Node, Span, Tree, codes};
 
 use crate::Compiled;
 use crate::context::{ClusterView, Scope, noting};
+use crate::functions::collection_filters::is_negative_word;
 use crate::group::Part;
-use crate::render::variables::{WithName, is_negative_word, true_text_warning};
+use crate::render::variables::{WithName, true_text_warning};
 
 const HINT: &str = "give it a value, write `\"\"` for empty text, or append `| default(\"…\", true)` in the template";
 
@@ -26,6 +27,28 @@ impl Compiled {
         };
         let items = list.as_ref().and_then(crate::render::parts::items_of).unwrap_or_default();
         items.iter().flat_map(|item| EmptyVariables::named("item", item).true_words(render)).take(1).collect()
+    }
+
+    /// Finds a word that decides which items `each` has, as `true` would.
+    fn true_word_in_list(
+        &self,
+        part: &Part,
+        empty: &EmptyVariables<'_>,
+        scope: impl Fn(Value) -> Value,
+    ) -> Option<Diagnostic> {
+        let each = part.each.as_ref().filter(|_| !empty.words.is_empty())?;
+        let render = |vars| self.templates.render(each, &scope(vars), &self.sources).ok();
+        let count = |list: &Tree| crate::render::parts::items_of(list).map(|items| items.len());
+        let real = render(empty.vars.clone())?;
+        let count_with = |path: &str, truth: bool| {
+            count(&render(replace_leaves(empty.vars, empty.name, &mut |own, _| (own == path).then(|| truth.into())))?)
+        };
+        let counts_as_true = |path: &str| {
+            count_with(path, false).is_some_and(|items| Some(items) != count(&real))
+                && count_with(path, true) == count(&real)
+        };
+        let (path, text) = empty.words.iter().find(|(path, _)| counts_as_true(path))?;
+        Some(true_text_warning(path, text, real.span))
     }
 
     /// Checks the templates that are rendered for each node.
@@ -50,6 +73,7 @@ impl Compiled {
                     };
                     for part in group.parts(index).filter(|part| part.recipe == position) {
                         found.extend(noting(|| self.true_words_of_items(part, &scope(vars.clone()))).0);
+                        found.extend(noting(|| self.true_word_in_list(part, &empty, scope)).0);
                         found.extend(empty.written_by(|vars| {
                             Some(Tree::seq(
                                 noting(|| self.render_part(part, &scope(vars))).0.ok()?,

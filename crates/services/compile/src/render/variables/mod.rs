@@ -10,6 +10,7 @@ use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error
 use muster_doc::{Diagnostic, Node, SourceMap, Span, Spanned, Tree, codes};
 use parking_lot::Mutex;
 
+use crate::functions::collection_filters::is_negative_word;
 use crate::functions::filters::{self, NAMES};
 
 /// The longest chain of variables that use each other.
@@ -103,11 +104,6 @@ pub(crate) fn resolve(vars: &Tree, early: Early<'_>, out: &mut Vec<Diagnostic>) 
 
 fn describe(cycle: &[String]) -> String {
     format!("variables use each other in a cycle: {}", cycle.join(" → "))
-}
-
-/// Whether YAML 1.1, which Ansible reads, has this word for false.
-pub(super) fn is_negative_word(text: &str) -> bool {
-    ["no", "off", "false"].iter().any(|word| text.trim().eq_ignore_ascii_case(word))
 }
 
 pub(super) fn true_text_warning(name: &str, text: &str, span: Span) -> Diagnostic {

@@ -61,8 +61,10 @@ async fn transfer(
             return Err(format!("{name} cannot be written to {FOLDER}"));
         }
     }
+    // The step that has failed may be holding new daemons back.
+    let hold = format!("--option=DPkg::Path={}", muster_cloudinit::host::path_with_daemon_hold());
     let install =
-        format!("cd {FOLDER} || exit 1; packages_install ./*.deb; code=$?; cd /; rm -rf {FOLDER}; exit $code");
+        format!("cd {FOLDER} || exit 1; packages_install {hold} ./*.deb; code=$?; cd /; rm -rf {FOLDER}; exit $code");
     let install = muster_cloudinit::host::script(&install);
     let code = run_reported(node, link, NodeScript::new(&install, limit)).await.map_err(lost)?;
     if code == 0 { Ok(true) } else { Err(format!("apt-get failed with exit code {code}; its output says why")) }

@@ -396,6 +396,21 @@ async fn packages_are_looked_up_and_installed() {
     assert!(node.read("usr/bin/calls").trim_end().ends_with("dist-upgrade"));
 }
 
+#[test]
+fn the_architecture_in_the_name_of_a_package_counts() {
+    let node = Node::new();
+    let entries =
+        [("dpkg", "amd64", "foreign"), ("libc6", "amd64", "same"), ("libz", "i386", "same"), ("wine", "i386", "no")];
+    let entry = |(name, architecture, kind)| {
+        format!("Package: {name}\nStatus: install ok installed\nArchitecture: {architecture}\nMulti-Arch: {kind}\n\n")
+    };
+    node.write("var/lib/dpkg/status", &entries.map(entry).concat());
+    assert!(node.holds("packages: [libc6, 'libc6:amd64', 'libc6:native', 'libz:i386', wine]"));
+    for missing in ["'libc6:i386'", "libz", "'libz:amd64'"] {
+        assert!(!node.holds(&format!("packages: [{missing}]")), "{missing}");
+    }
+}
+
 #[tokio::test]
 async fn with_selinux_only_new_files_and_folders_get_the_labels_of_the_policy() {
     let node = Node::new();

@@ -1,6 +1,6 @@
 //! What archives, virtual environments and repositories must not destroy.
 
-use muster_cloudinit::{Archive, Pip, Repository};
+use muster_cloudinit::{Archive, PackageFile, PackageHold, Pip, Repository};
 use muster_types::Generation;
 
 use super::{EMPTY, Host, Sample, last, shell};
@@ -97,4 +97,65 @@ async fn a_key_stays_while_a_source_of_the_host_needs_it() {
     host.apply(&agent, EMPTY, "").await;
     assert_eq!(shell(&host.node, "ls etc/apt/*/*"), "etc/apt/keyrings/v.asc");
     assert_eq!(agent.applier.kept()[0].item, "file:/etc/apt/keyrings/v.asc");
+}
+
+#[tokio::test]
+async fn a_package_with_only_a_setup_script_is_recorded_and_removed() {
+    let egg = r#"cat >> bin/python3 <<'END'
+[ "$2 $3" = '-m pip' ] || exit 0
+mkdir -p app-1-py3.11.egg-info; rm -rf app-1.dist-info; echo ../app.py > app-1-py3.11.egg-info/installed-files.txt
+END"#;
+    let sample = Pip::sample();
+    let host = Host::new(String::new(), &sample, &format!("{egg}\n:"));
+    let agent = host.node.agent();
+    host.apply(&agent, &host.documents[0], "").await;
+    assert_eq!(shell(&host.node, "ls srv/env/lib/*/*/*.egg-info"), "installed-files.txt");
+    host.apply(&agent, EMPTY, "").await;
+    assert_eq!(shell(&host.node, "ls srv"), "");
+}
+
+#[tokio::test]
+async fn a_hold_of_dnf_5_is_recognised_and_released() {
+    let setup = r#"mkdir -p etc/dnf; echo ID=fedora > etc/os-release; printf '#!/bin/sh\n' | tee bin/rpm > bin/dnf
+cat >> bin/dnf <<'END'
+cd "${0%/*}/../etc/dnf"
+case $* in
+*' add app') printf '%s\n' '[[packages]]' 'name = "app"' '[[packages.conditions]]' 'key = "evr"' 'comparator = "="' > versionlock.toml ;;
+*' delete app') rm versionlock.toml ;;
+esac
+END
+chmod +x bin/rpm bin/dnf"#;
+    let sample =
+        Sample { setup, documents: ["steps: [{kind: holds, name: app, version: 1}]"; 2], ..PackageHold::sample() };
+    let host = Host::new(String::new(), &sample, "");
+    let agent = host.node.agent();
+    host.apply(&agent, &host.documents[0], "").await;
+    assert_eq!(agent.applier.drifted().await, [""; 0]);
+    assert_eq!(shell(&host.node, "ls etc/dnf"), "versionlock.toml");
+    host.apply(&agent, EMPTY, "").await;
+    assert_eq!(shell(&host.node, "ls etc/dnf"), "");
+}
+
+#[tokio::test]
+async fn an_older_rpm_needs_a_plan_that_names_the_downgrade() {
+    let setup = r#"echo ID=fedora > etc/os-release; printf app=1 > 1; printf app=2 > 2; printf '#!/bin/sh\n' | tee bin/rpm > bin/dnf
+cat >> bin/rpm <<'END'
+case $1 in -qp) cat "$3" ;; --query) printf 3 ;; --eval=*) echo $((FIRST > SECOND)) ;; esac
+END
+chmod +x bin/rpm bin/dnf"#;
+    let sample = Sample { setup, ..PackageFile::sample() };
+    let host = Host::new(String::new(), &sample, "");
+    let events = host.node.agent().apply(&host.documents[0]).await.concat();
+    assert!(events.contains("has a newer version of app"), "{events}");
+}
+
+#[tokio::test]
+async fn a_pointer_of_git_lfs_in_a_checkout_is_named() {
+    let setup = "git init -q r; cd r; echo 'version https://git-lfs.github.com/spec/v1' > model.bin; git add .
+        git -c user.name=a -c user.email=a@example.org commit -qm one";
+    let document = "steps: [{kind: git, name: /srv/app, git: 'file://$PWD/r', commit: $(git -C r rev-parse HEAD)}]";
+    let sample = Sample { setup, documents: [document; 2], ..Archive::sample() };
+    let host = Host::new(String::new(), &sample, "");
+    let events = host.node.agent().apply(&host.documents[0]).await.concat();
+    assert!(events.contains("model.bin is only a pointer of Git LFS"), "{events}");
 }

@@ -1,7 +1,7 @@
 //! Fetches pinned files and commits, and keeps the latest ones.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -68,7 +68,33 @@ impl Drop for Fetched {
 pub(super) async fn fetch(source: &Source, context: &mut Context<'_>) -> Result<Fetched, StepError> {
     let path = fetch_with_retries(source, "3", context).await?;
     let kept_path = context.scratch.with_file_name(DOWNLOADS).join(source.file_name());
-    Ok(Fetched { path, kept_path, is_settled: false })
+    let fetched = Fetched { path, kept_path, is_settled: false };
+    if matches!(source.pin, Pin::Commit(_)) {
+        let path = fetched.path.clone();
+        if let Some(name) = blocking(move || first_lfs_pointer(&path).map_err(StepError::read(&path))).await? {
+            context.machine.warn(format!("{name} is only a pointer of Git LFS; fetch such files with `url`"));
+        }
+    }
+    Ok(fetched)
+}
+
+/// The name of such a file in a tar archive. There, the content of each file begins a block, and follows one with its name.
+fn first_lfs_pointer(archive: &Path) -> io::Result<Option<String>> {
+    const POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
+    const NAME_BYTES: usize = 100;
+    let mut reader = io::BufReader::new(fs_err::File::open(archive)?);
+    let mut header = [0; 512];
+    let mut block = [0; 512];
+    loop {
+        match reader.read_exact(&mut block) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            read => read?,
+        }
+        if block.starts_with(POINTER) {
+            return Ok(Some(String::from_utf8_lossy(&header[..NAME_BYTES]).trim_end_matches('\0').to_owned()));
+        }
+        header = block;
+    }
 }
 
 /// Before any step runs. A server that cannot be reached is an error only if the owner has offered to fetch the source:

@@ -1,10 +1,15 @@
 //! Starts, restarts, stops and masks systemd units.
 
+pub(in crate::apply) mod boot;
 mod preparation;
 mod record;
 pub(in crate::apply) mod removal;
+pub(in crate::apply) mod takeover;
 
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use muster_api::Difference;
@@ -13,7 +18,7 @@ use muster_types::Timestamp;
 
 pub(crate) use preparation::adopt;
 pub(in crate::apply) use preparation::{is_held, prepare};
-use record::{Record, inputs};
+use record::{Inputs, Record, inputs};
 
 use super::reload::run_script;
 use crate::apply::journal::StepDetails;
@@ -21,7 +26,7 @@ use crate::apply::shell::SHELL;
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::systemd::{self, Status};
+use crate::apply::steps::systemd::{self, Rest, Status};
 use crate::apply::steps::{Applied, Context, Machine, StepError, services, undo};
 use crate::apply::subprocess;
 
@@ -62,9 +67,11 @@ impl Action {
 impl Applies for Unit {
     fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
         let status = systemd::status(machine, &self.name)?;
-        let mut actions = state_actions(self, &status);
+        let mut actions = state_actions(machine, self, &status);
+        let stopped_parts =
+            if self.state == UnitState::Running { systemd::stopped_parts(machine, &status)? } else { Vec::new() };
         if done.is_some()
-            && actions.contains(&Action::Start)
+            && (actions.contains(&Action::Start) || !stopped_parts.is_empty())
             && !is_held(machine, &self.name)
             && services::is_starting(machine)
         {
@@ -81,8 +88,19 @@ impl Applies for Unit {
                     record.changes(&now).into_iter().any(|path| is_implied(self, path)).then_some(Action::Restart),
                 );
             }
+        } else if self.state == UnitState::Running && done.is_none() && status.live.rest.is_some() {
+            actions.push(Action::Start);
         }
-        Ok(actions.into_iter().map(|action| Difference::new(&self.name, action.words().1)).collect())
+
+        let may_keep_running = done.is_none() && self.keeps_running && Record::read(machine, &self.name)?.is_none();
+        let difference = |action: Action| match action {
+            Action::Reload | Action::Restart if may_keep_running => {
+                Difference::new(&self.name, format!("{} if its files change", action.words().1))
+            }
+            _ => Difference::new(&self.name, action.words().1),
+        };
+        let of_parts = stopped_parts.iter().map(|part| Difference::new(part, Action::Start.words().1));
+        Ok(actions.into_iter().map(difference).chain(of_parts).collect())
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
@@ -96,7 +114,10 @@ impl Applies for Unit {
         let status = systemd::status(machine, &self.name)?;
         let mut applied = Applied::changed(true);
         let change = change_action(machine, self, &status, &record);
-        let is_failing = status.activity != "active" && !self.is_template();
+        let has_finished =
+            status.live.rest == Some(Rest::Oneshot) && (status.live.has_run || record.started_with.is_some());
+        let is_failing = status.activity != "active" && !self.is_template() && !has_finished
+            || !systemd::stopped_parts(machine, &status)?.is_empty();
         let starts = self.state == UnitState::Running && (is_failing || change.is_some());
         for text in self.before.iter().filter(|_| starts) {
             applied.output = Some(run_script(context, &format!("set -e\n{text}")).await?);
@@ -111,15 +132,19 @@ impl Applies for Unit {
             systemctl(context, &["daemon-reload"]).await?;
         }
         let status = set_state(self, context).await?;
+        let now = inputs(machine, self, &status.id);
         if starts {
-            let now = inputs(machine, self, &status.id);
             if record.started_with.is_some()
                 && status.file_state == "enabled"
                 && record.changes(&now).iter().any(|path| has_install_section(machine, path))
             {
-                systemctl(context, &["reenable", "--", &status.id]).await?;
+                boot::disable(machine, &status.id)?;
+                boot::enable(context, &status.id).await?;
             }
             start(self, change.unwrap_or(Action::Start), &status, context).await?;
+        }
+        let is_taken_over = self.state == UnitState::Running && record.started_with.is_none() && !now.is_empty();
+        if starts || is_taken_over {
             record.started_with = Some(now);
             record.is_stale = false;
             record.last_change = systemd::status(machine, &self.name)?.last_change;
@@ -153,14 +178,13 @@ fn require_systemd(machine: &Machine, unit: &Unit) -> Result<(), StepError> {
 }
 
 /// In the order in which they run.
-fn state_actions(unit: &Unit, status: &Status) -> Vec<Action> {
+fn state_actions(machine: &Machine, unit: &Unit, status: &Status) -> Vec<Action> {
     let is_off = unit.state != UnitState::Running;
     let starts = !is_off && !unit.is_template();
-    let is_disabled = matches!(status.file_state.as_str(), "disabled" | "enabled-runtime");
     let actions = [
         (Action::Unmask, status.is_masked && unit.state != UnitState::Masked),
-        (Action::Enable, starts && is_disabled),
-        (Action::Start, starts && !status.is_active()),
+        (Action::Enable, starts && boot::is_left_out(machine, status)),
+        (Action::Start, starts && !status.is_active() && !status.works()),
         (Action::Disable, is_off && status.is_enabled()),
         // A socket or timer could start it again before it is masked.
         (Action::Mask, !status.is_masked && unit.state == UnitState::Masked),
@@ -172,7 +196,10 @@ fn state_actions(unit: &Unit, status: &Status) -> Vec<Action> {
 /// What makes changed files and software take effect, if there are any.
 fn change_action(machine: &Machine, unit: &Unit, status: &Status, record: &Record) -> Option<Action> {
     let now = inputs(machine, unit, &status.id);
-    let changes = record.changes(&now);
+    let mut changes = record.changes(&now);
+    if unit.keeps_running && record.is_as_found(status) {
+        changes.retain(|key| !has_input(machine, status, &now, key));
+    }
     // Commands may have configured a service that its package had started.
     let is_new_service =
         record.started_with.is_none() && unit.name.ends_with(".service") && !unit.is_template() && !unit.keeps_running;
@@ -181,6 +208,25 @@ fn change_action(machine: &Machine, unit: &Unit, status: &Status, record: &Recor
     }
     let reloads = unit.reloads && !changes.into_iter().any(|path| is_implied(unit, path));
     Some(if reloads { Action::Reload } else { Action::Restart })
+}
+
+/// Whether a unit that the host has started runs with this input already: the file is older than its last start or reload.
+fn has_input(machine: &Machine, status: &Status, inputs: &Inputs, key: &String) -> bool {
+    if !key.starts_with('/') {
+        return inputs.get(key).is_some_and(|value| value == record::BEFORE);
+    }
+    let uptime = nix::time::ClockId::CLOCK_MONOTONIC.now().ok().map(Duration::from);
+    let age = uptime.zip(status.live.changed_at).and_then(|(uptime, changed_at)| uptime.checked_sub(changed_at));
+    let Some(started) = age.and_then(|age| UNIX_EPOCH.elapsed().ok()?.checked_sub(age)) else { return false };
+
+    // The folder of a file that is absent shows when that was deleted.
+    let path = machine.inside(key);
+    let Some(entry) = path.ancestors().find_map(|path| path.symlink_metadata().ok()) else { return false };
+    let is_older = |found: &Metadata| {
+        let changed = found.ctime().try_into().ok().zip(found.ctime_nsec().try_into().ok());
+        changed.is_some_and(|(seconds, nanoseconds)| Duration::new(seconds, nanoseconds) < started)
+    };
+    is_older(&entry) && path.metadata().ok().is_none_or(|target| is_older(&target))
 }
 
 /// Whether it is a drop-in or unit file that `files` does not list. A reload would not apply it.
@@ -197,17 +243,24 @@ fn has_install_section(machine: &Machine, path: &str) -> bool {
 /// Does everything but the start. Returns the status from before, as far as a mask does not hide it.
 async fn set_state(unit: &Unit, context: &mut Context<'_>) -> Result<Status, StepError> {
     let mut status = systemd::status(context.machine, &unit.name)?;
-    if state_actions(unit, &status).contains(&Action::Unmask) {
+    if state_actions(context.machine, unit, &status).contains(&Action::Unmask) {
         systemctl(context, &["unmask", "--", &status.id]).await?;
         status = systemd::status(context.machine, &unit.name)?;
     }
     if !status.exists && unit.state == UnitState::Running {
         return Err(StepError::NoUnit { unit: unit.name.clone() });
     }
-    for action in state_actions(unit, &status).into_iter().filter(|action| *action != Action::Start) {
-        let names = if action == Action::Stop { &status.active[..] } else { std::slice::from_ref(&status.id) };
-        for name in names {
-            systemctl(context, &[action.words().0, "--", name]).await?;
+    for action in state_actions(context.machine, unit, &status) {
+        match action {
+            Action::Enable => boot::enable(context, &status.id).await?,
+            Action::Disable => boot::disable(context.machine, &status.id)?,
+            Action::Stop => {
+                for name in &status.active {
+                    systemctl(context, &[action.words().0, "--", name]).await?;
+                }
+            }
+            Action::Mask | Action::Unmask => systemctl(context, &[action.words().0, "--", &status.id]).await?,
+            Action::Start | Action::Reload | Action::Restart => {}
         }
     }
     // systemd does not say whether an init script, or a unit that only has `Also=`, is enabled.
@@ -232,7 +285,14 @@ async fn start(unit: &Unit, action: Action, status: &Status, context: &mut Conte
     }
     let names = if unit.is_template() { &status.active[..] } else { std::slice::from_ref(&status.id) };
     let started = start_all(names, action, context).await;
-    started.and(start_all(&services, Action::Start, context).await)
+    started.and(start_all(&services, Action::Start, context).await)?;
+
+    let status = systemd::status(machine, &unit.name)?;
+    if status.live.rest == Some(Rest::UnmetCondition) {
+        machine.warn(format!("systemd skips it, since a condition is not met; see `systemctl status {}`", status.id));
+    }
+    // The unit starts although a part fails, and a reload starts no part.
+    start_all(&systemd::stopped_parts(machine, &status)?, Action::Start, context).await
 }
 
 async fn start_all(names: &[String], action: Action, context: &mut Context<'_>) -> Result<(), StepError> {

@@ -13,6 +13,9 @@ use crate::apply::steps::{Machine, StepError, files};
 /// The digests of a unit's files by their paths, and those of `before` and its software.
 pub(super) type Inputs = BTreeMap<String, String>;
 
+/// The value of an input that is a text of `before`.
+pub(super) const BEFORE: &str = "before";
+
 /// Later versions must be able to read it.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -42,6 +45,11 @@ impl Record {
         Ledger::on(machine).remove_record(&key(unit))
     }
 
+    /// Whether the unit still runs as the host had started it.
+    pub(super) fn is_as_found(&self, status: &Status) -> bool {
+        self.started_with.is_none() && self.was.is_active() && self.was.last_change == status.last_change
+    }
+
     /// The keys of the inputs that are new, changed or gone.
     pub(super) fn changes<'a>(&'a self, now: &'a Inputs) -> BTreeSet<&'a String> {
         let Some(before) = &self.started_with else { return now.keys().collect() };
@@ -62,7 +70,7 @@ pub(super) fn inputs(machine: &Machine, unit: &Unit, id: &str) -> Inputs {
     let paths = unit.files.iter().chain(unit.definitions(&unit.name)).chain(unit.definitions(id));
     let mut inputs: Inputs = paths.map(|path| (path.clone(), files::digest_of(machine, path))).collect();
     inputs.extend(copy::upkeep::digests(machine, &unit.watching.trees));
-    inputs.extend(unit.before.iter().map(|text| (digest(text.as_bytes()), "before".to_owned())));
+    inputs.extend(unit.before.iter().map(|text| (digest(text.as_bytes()), BEFORE.to_owned())));
     inputs.extend(unit.installed.iter().map(|hash| (hash.to_string(), software::repairs(machine, hash).to_string())));
     inputs
 }

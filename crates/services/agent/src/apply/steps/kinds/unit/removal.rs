@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use muster_cloudinit::StepKind;
 use muster_types::host_facts::HostFacts as _;
 
-use super::Action;
 use super::preparation::{is_held, release};
 use super::record::Record;
+use super::{Action, boot, takeover};
 use crate::apply::steps::files::Access;
 use crate::apply::steps::systemd::{self, Status};
+use crate::apply::steps::undo::takeover::Occasion;
 use crate::apply::steps::undo::{Assessment, Ledger, Undoer, systemctl};
 use crate::apply::steps::{Machine, StepError, files};
 
@@ -20,10 +21,14 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, name: &str) -> Result<Assess
     let ledger = Ledger::on(undoer.machine);
     let status = systemd::status(undoer.machine, name)?;
     let is_of_host = ledger.is_unit_of_host(name)?;
-    if !status.is_active() && (!status.is_enabled() || is_of_host) || is_wanted(undoer, &status)? {
+    if !status.is_active() && !status.is_enabled() || is_wanted(undoer, &status)? {
         return Ok(Assessment::Gone);
     }
-    Ok(if ledger.has_started_unit(name)? && is_of_host {
+    Ok(if takeover::ends(undoer, name, &status)? {
+        Assessment::TakeOut("the host had it before the cluster; it is stopped and disabled")
+    } else if !status.is_active() && is_of_host {
+        Assessment::Gone
+    } else if ledger.has_started_unit(name)? && is_of_host {
         Assessment::Undo("it is stopped")
     } else if ledger.owns_unit(name)? {
         Assessment::Undo("it is stopped and disabled")
@@ -32,12 +37,17 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, name: &str) -> Result<Assess
     })
 }
 
-pub(in crate::apply) async fn stop(machine: &Machine, name: &str) -> Result<(), StepError> {
+pub(in crate::apply) async fn stop(undoer: &Undoer<'_>, name: &str) -> Result<(), StepError> {
+    let machine = undoer.machine;
     let ledger = Ledger::on(machine);
     let status = systemd::status(machine, name)?;
-    if !(ledger.has_started_unit(name)? && ledger.is_unit_of_host(name)?) {
+    let ends = takeover::ends(undoer, name, &status)?;
+    if ends {
+        takeover::note_end(machine, name, &status)?;
+    }
+    if ends || !(ledger.has_started_unit(name)? && ledger.is_unit_of_host(name)?) {
         // Without its file, a unit cannot be disabled, but can still run.
-        systemctl(machine, &["disable", "--", &status.id]).await;
+        boot::disable(machine, &status.id).ok();
     }
     for unit in &status.active {
         if !systemctl(machine, &["stop", "--", unit]).await {
@@ -63,6 +73,7 @@ pub(in crate::apply) fn is_wanted(undoer: &Undoer<'_>, status: &Status) -> Resul
 pub(in crate::apply) fn assess_state(undoer: &Undoer<'_>, name: &str) -> Result<Assessment, StepError> {
     Ok(match way_back(undoer, name)?.last() {
         Some((Action::Start, _)) => Assessment::Undo("it runs again, as before the cluster configured it"),
+        Some((Action::Stop, _)) => Assessment::Undo("it is stopped, as before the cluster configured it"),
         Some(_) => Assessment::Undo("it is enabled, disabled or masked as before the cluster configured it"),
         None if is_held(undoer.machine, name) => Assessment::Undo("it no longer waits for its configuration"),
         None => Assessment::Gone,
@@ -81,7 +92,11 @@ pub(in crate::apply) async fn restore_state(
         if action == Action::Start {
             systemctl(machine, &["reset-failed", "--", &unit]).await;
         }
-        if !systemctl(machine, &[action.words().0, "--", &unit]).await {
+        let is_done = match action {
+            Action::Disable => boot::disable(machine, &unit).is_ok(),
+            _ => systemctl(machine, &[action.words().0, "--", &unit]).await,
+        };
+        if !is_done {
             if action == Action::Start {
                 return Err(StepError::UnitFails { unit });
             }
@@ -95,16 +110,27 @@ pub(in crate::apply) async fn restore_state(
 fn way_back(undoer: &Undoer<'_>, name: &str) -> Result<Vec<(Action, String)>, StepError> {
     let Some(Record { was, is_switched_off, .. }) = Record::read(undoer.machine, name)? else { return Ok(Vec::new()) };
     let now = systemd::status(undoer.machine, name)?;
+    if was.exists && takeover::ends(undoer, name, &now)? {
+        return Ok(Vec::new());
+    }
+    // The socket that started sshd before may be gone.
+    let is_sshd = undoer.machine.facts().sshd_units().contains(&now.id.as_str());
+    // An edit has stopped such a unit before its files left.
+    let returns_to_rest = was.exists && !was.is_active() && undoer.occasion == Occasion::Return;
+
     let mut actions = Vec::new();
     if is_switched_off {
         actions.extend((now.is_masked && !was.is_masked).then(|| (Action::Unmask, now.id.clone())));
         actions.extend(
             was.enabled.iter().filter(|unit| !now.enabled.contains(unit)).map(|unit| (Action::Enable, unit.clone())),
         );
-    } else if was.is_active() && was.file_state == "disabled" && now.file_state == "enabled" {
-        // The socket that started sshd before may be gone.
-        let is_sshd = undoer.machine.facts().sshd_units().contains(&now.id.as_str());
-        actions.extend((!is_sshd).then(|| (Action::Disable, now.id.clone())));
+    } else if !is_sshd && !name.contains("@.") {
+        let was_left_out = matches!(was.file_state.as_str(), "disabled" | "linked" | "static");
+        let is_disabled = (was.is_active() || returns_to_rest) && was_left_out && now.file_state == "enabled";
+        actions.extend(is_disabled.then(|| (Action::Disable, now.id.clone())));
+        // An enabled unit may have been found during a boot.
+        let stops = returns_to_rest && now.is_active() && Ledger::on(undoer.machine).has_started_unit(name)?;
+        actions.extend(stops.then(|| (Action::Stop, now.id.clone())));
     }
     actions.extend((was.is_masked && !now.is_masked).then(|| (Action::Mask, now.id.clone())));
     if is_switched_off || now.activity == "failed" {
@@ -114,9 +140,17 @@ fn way_back(undoer: &Undoer<'_>, name: &str) -> Result<Vec<(Action, String)>, St
     Ok(if actions.is_empty() || !now.exists || is_wanted(undoer, &now)? { Vec::new() } else { actions })
 }
 
-pub(in crate::apply) async fn forget(machine: &Machine, name: &str) -> Result<(), StepError> {
+pub(in crate::apply) async fn forget(undoer: &Undoer<'_>, name: &str) -> Result<(), StepError> {
+    let machine = undoer.machine;
     release(machine, name).await?;
-    if !systemd::status(machine, name)?.is_active() {
+    let status = systemd::status(machine, name)?;
+    // Its step has stopped it, so its removal had nothing to do.
+    if Record::read(machine, name)?.is_some_and(|record| record.is_switched_off)
+        && takeover::ends(undoer, name, &status)?
+    {
+        takeover::note_end(machine, name, &status)?;
+    }
+    if !status.is_active() {
         Ledger::on(machine).forget_unit(name)?;
     }
     Record::remove(machine, name)
@@ -172,7 +206,7 @@ pub(in crate::apply) async fn block(machine: &Machine, names: &[&String]) -> Res
 pub(in crate::apply) async fn unblock(machine: &Machine, blocked: &[Status]) -> Result<(), StepError> {
     for status in blocked {
         if !status.is_enabled() {
-            systemctl(machine, &["disable", "--no-reload", "--", &status.id]).await;
+            boot::disable(machine, &status.id).ok();
         }
         Ledger::on(machine).discard_file(&block_path(machine, status))?;
     }

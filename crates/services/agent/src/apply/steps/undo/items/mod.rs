@@ -5,6 +5,7 @@ pub(super) mod copies;
 mod files;
 mod settings;
 mod system;
+mod taken_over;
 mod undoer;
 
 use muster_cloudinit::{AccountField, Effect, Item, Package, Packages};
@@ -113,7 +114,7 @@ impl Undoer<'_> {
         match item {
             Item::File(path) => self.forget_file(path),
             Item::Copy { .. } | Item::Leftovers(_) => copy::removal::forget(self, item),
-            Item::UnitState(name) => unit::removal::forget(self.machine, name).await,
+            Item::UnitState(name) => unit::removal::forget(self, name).await,
             _ => self.drop_record(item),
         }
     }
@@ -133,7 +134,7 @@ impl Undoer<'_> {
         self.ledger().remove_record(&key)
     }
 
-    /// For an item that was assessed as `Undo`, `Shared` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
+    /// For an item that was assessed as `Undo`, `TakeOut`, `Shared` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
     pub(in crate::apply) async fn undo(&self, effect: &Effect) -> Result<Option<&'static str>, StepError> {
         let mut files = LineFiles::default();
         let reason = self.undo_with(effect, &mut files).await?;
@@ -155,7 +156,7 @@ impl Undoer<'_> {
             Item::KeysFile(user) => return self.undo_keys_file(user),
             Item::MountFlags(point) => return Ok(self.undo_mount_flags(point, effect).await),
             Item::FirstPassword { user, .. } => self.undo_setting(user, AccountField::Password).await?,
-            Item::Unit(name) => unit::removal::stop(self.machine, name).await?,
+            Item::Unit(name) => unit::removal::stop(self, name).await?,
             Item::UnitState(name) => return unit::removal::restore_state(self, name).await,
             Item::Software { folder, .. } => return installed::removal::remove(self, &effect.item, folder).await,
             Item::Copy { .. } | Item::Leftovers(_) => {

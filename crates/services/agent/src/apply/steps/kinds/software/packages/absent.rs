@@ -60,8 +60,7 @@ impl Applies for AbsentPackage {
         }
 
         if uses_rpm(machine) {
-            dnf::run(context, &self.name, &["remove", "--setopt=clean_requirements_on_remove=False", &self.name])
-                .await?;
+            dnf::run(context, &self.name, &["remove", &self.name]).await?;
         } else {
             apt::run(context, &self.name, &["remove", &self.name]).await?;
         }
@@ -118,11 +117,11 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, name: &str) -> Result<Assess
 pub(in crate::apply) async fn undo(undoer: &Undoer<'_>, name: &str) -> Result<Option<&'static str>, StepError> {
     let machine = undoer.machine;
     let names = removed(undoer, name)?;
-    let mut arguments = vec!["install", "-y"];
+    let mut arguments = vec!["install"];
     if !uses_rpm(machine) {
         // The present lists may do.
         run_quietly(machine, "apt-get", &["update"]).await.ok();
-        arguments.extend(["--no-remove", "--option=Dpkg::Options::=--force-confold"]);
+        arguments.push("--no-remove");
     }
     arguments.extend(names.iter().map(String::as_str));
     let installed = run_quietly(machine, if uses_rpm(machine) { "dnf" } else { "apt-get" }, &arguments).await;

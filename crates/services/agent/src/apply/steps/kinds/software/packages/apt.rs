@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
+use std::process::Command;
 
-use muster_cloudinit::host::{APT_ENVIRONMENT, APT_OPTIONS};
+use muster_cloudinit::host::{APT_ENVIRONMENT, APT_OPTIONS, APT_SETTINGS};
 use muster_cloudinit::{Package, Packages};
 use tokio::time::Instant;
 
 use super::database::STATUS;
-use super::{LOCK_WAIT, run_unlocked, wait_for_locks};
+use super::{LOCK_WAIT, daemons, run_unlocked, wait_for_locks};
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Context, Machine};
@@ -27,14 +28,12 @@ const OFFLINE_OPTIONS: [&str; 2] = ["--option=Acquire::Retries=0", "--option=APT
 
 /// Reads dpkg's status file without starting a program. Names provided by other packages count as installed.
 pub(super) fn missing<'a>(machine: &Machine, packages: &'a Packages) -> Result<Vec<&'a Package>, StepError> {
-    let mut wanted: BTreeMap<&str, Option<String>> =
-        packages.packages.iter().map(|package| (bare_name(&package.name), None)).collect();
-    read_status(machine, |entry| entry.settle(&mut wanted))?;
-    let lacks = |package: &&Package| match (&wanted[bare_name(&package.name)], &package.version) {
+    let installed = Installed::read(machine, packages.packages.iter().map(|package| package.name.as_str()))?;
+    let lacks = |package: &&Package| match (installed.or_provider(&package.name), &package.version) {
         // Only apt knows which packages belong to a task.
         _ if is_task(package) => false,
         (None, _) => true,
-        (Some(found), Some(version)) => !fits(version, found),
+        (Some(found), Some(version)) => !fits(version, &found.version),
         (Some(_), None) => false,
     };
     Ok(packages.packages.iter().filter(lacks).collect())
@@ -61,19 +60,11 @@ fn fits(wanted: &str, version: &str) -> bool {
 }
 
 pub(super) fn version_of(machine: &Machine, name: &str) -> Result<Option<String>, StepError> {
-    let mut wanted = BTreeMap::from([(bare_name(name), None)]);
-    read_status(machine, |entry| entry.settle(&mut wanted))?;
-    Ok(wanted.into_values().flatten().next())
+    Ok(Installed::read(machine, [name])?.or_provider(name).map(|entry| entry.version.clone()))
 }
 
 pub(super) fn find(machine: &Machine, name: &str) -> Result<Option<Entry>, StepError> {
-    let mut found = None;
-    read_status(machine, |entry| {
-        if entry.installed && entry.name == bare_name(name) {
-            found = Some(entry);
-        }
-    })?;
-    Ok(found)
+    Ok(Installed::read(machine, [name])?.named(name).cloned())
 }
 
 fn installed(machine: &Machine) -> Result<BTreeSet<String>, StepError> {
@@ -105,6 +96,8 @@ fn read_status(machine: &Machine, mut each: impl FnMut(Entry)) -> Result<(), Ste
         }
         match text.split_once(": ") {
             Some(("Package", name)) => name.clone_into(&mut entry.name),
+            Some(("Architecture", architecture)) => architecture.clone_into(&mut entry.architecture),
+            Some(("Multi-Arch", kind)) => entry.is_for_each_architecture = kind == "same",
             Some(("Version", version)) => version.clone_into(&mut entry.version),
             Some(("Status", status)) => {
                 entry.installed = status.ends_with(" installed");
@@ -116,29 +109,67 @@ fn read_status(machine: &Machine, mut each: impl FnMut(Entry)) -> Result<(), Ste
     }
 }
 
-#[derive(Debug, Default)]
+/// dpkg has one for each architecture of a package.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Entry {
     name: String,
+    architecture: String,
+    /// Whether the package can be installed for several architectures at once.
+    is_for_each_architecture: bool,
     pub(super) version: String,
     provides: String,
     installed: bool,
     pub(super) is_held: bool,
 }
 
-impl Entry {
-    /// Sets the versions of the wanted packages that it is or provides.
-    fn settle(self, wanted: &mut BTreeMap<&str, Option<String>>) {
-        if !self.installed {
-            return;
-        }
-        for provided in self.provides.split(',').filter_map(|part| part.split_whitespace().next()) {
-            if let Some(version) = wanted.get_mut(provided).filter(|version| version.is_none()) {
-                *version = Some(self.version.clone());
+/// The installed packages that have or provide some names.
+struct Installed<'a> {
+    by_bare_name: BTreeMap<&'a str, Vec<Entry>>,
+    /// The architecture of dpkg itself.
+    native: Option<String>,
+}
+
+impl<'a> Installed<'a> {
+    fn read(machine: &Machine, names: impl IntoIterator<Item = &'a str>) -> Result<Self, StepError> {
+        let mut by_bare_name: BTreeMap<&str, Vec<Entry>> =
+            names.into_iter().map(|name| (bare_name(name), Vec::new())).collect();
+        let mut native = None;
+        read_status(machine, |entry| {
+            if entry.name == "dpkg" {
+                native = Some(entry.architecture.clone());
             }
-        }
-        if let Some(version) = wanted.get_mut(self.name.as_str()) {
-            *version = Some(self.version);
-        }
+            let provided = entry.provides.split(',').filter_map(|part| part.split_whitespace().next());
+            for name in provided.chain([entry.name.as_str()]) {
+                if let Some(entries) = by_bare_name.get_mut(name).filter(|_| entry.installed) {
+                    entries.push(entry.clone());
+                }
+            }
+        })?;
+        Ok(Self { by_bare_name, native })
+    }
+
+    /// The package with this very name.
+    fn named(&self, name: &str) -> Option<&Entry> {
+        self.candidates(name).into_iter().find(|entry| entry.name == bare_name(name))
+    }
+
+    fn or_provider(&self, name: &str) -> Option<&Entry> {
+        self.named(name).or_else(|| self.candidates(name).into_iter().next())
+    }
+
+    /// Those with the right architecture. Without one in the name, apt takes a foreign package only if there is no native one.
+    fn candidates(&self, name: &str) -> Vec<&Entry> {
+        let wanted = name.split('/').next().and_then(|name| name.split_once(':')).map(|(_, architecture)| architecture);
+        let has_architecture = |entry: &&Entry| {
+            let is_native = self.native.as_ref().is_none_or(|native| *native == entry.architecture);
+            match wanted {
+                _ if matches!(entry.architecture.as_str(), "all" | "") => true,
+                None | Some("any") => is_native || !entry.is_for_each_architecture,
+                Some("native") => is_native,
+                Some(architecture) => architecture == entry.architecture,
+            }
+        };
+        self.by_bare_name.get(bare_name(name)).into_iter().flatten().filter(has_architecture).collect()
     }
 }
 
@@ -177,9 +208,9 @@ pub(in crate::apply) async fn install(names: &[String], context: &mut Context<'_
 async fn is_complete(task: &Package, context: &mut Context<'_>) -> Result<bool, StepError> {
     let Some(program) = context.machine.find("apt-get") else { return Ok(false) };
     // The list of simulated changes is not useful in the log.
-    let asked = r#"! "$0" --simulate --quiet install "$1" 2>&1 | grep -q -e ^Inst -e ^E:"#;
+    let asked = r#"! "$0" "$@" 2>&1 | grep -q -e ^Inst -e ^E:"#;
     let mut command = subprocess::command(Path::new(SHELL), &["-c", asked]);
-    command.arg(program).arg(&task.name);
+    command.arg(program).args(APT_SETTINGS).args(["--simulate", "--quiet", "install", &task.name]);
     Ok(subprocess::run(context, command).await? == 0)
 }
 
@@ -190,7 +221,7 @@ async fn settle(context: &mut Context<'_>) -> Result<(), StepError> {
     let Some(program) = context.machine.find("dpkg").filter(|_| cut_off) else { return Ok(()) };
     wait_for_locks(context, &LOCKS, Instant::now() + LOCK_WAIT).await?;
     let mut command = subprocess::command(&program, &["--force-confold", "--force-confdef", "--configure", "-a"]);
-    command.envs(APT_ENVIRONMENT);
+    command.envs(APT_ENVIRONMENT).envs(daemons::search_path(context.machine).map(|path| ("PATH", path)));
     match subprocess::run(context, command).await? {
         0 => Ok(()),
         code => Err(StepError::Exit { program: "dpkg --configure -a".to_owned(), code }),
@@ -204,6 +235,14 @@ fn was_cut_off(machine: &Machine) -> bool {
     names.any(|name| name.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
+/// `apt-get` with all options that decide its result.
+pub(super) fn command(machine: &Machine, program: &Path) -> Command {
+    let mut command = subprocess::command(program, &APT_SETTINGS);
+    command.args(daemons::search_path(machine).map(|path| format!("--option=DPkg::Path={path}")));
+    command.args(APT_OPTIONS).envs(APT_ENVIRONMENT);
+    command
+}
+
 pub(in crate::apply) async fn run(context: &mut Context<'_>, what: &str, arguments: &[&str]) -> Result<(), StepError> {
     let machine = context.machine;
     let Some(program) = machine.find("apt-get") else {
@@ -212,11 +251,11 @@ pub(in crate::apply) async fn run(context: &mut Context<'_>, what: &str, argumen
     settle(context).await?;
     let way_out = has_way_out(machine);
     let command = || {
-        let mut command = subprocess::command(&program, &APT_OPTIONS);
+        let mut command = command(machine, &program);
         if !way_out {
             command.args(OFFLINE_OPTIONS);
         }
-        command.envs(APT_ENVIRONMENT).args(arguments);
+        command.args(arguments);
         command
     };
     match run_unlocked(context, &LOCKS, command).await? {
@@ -259,8 +298,8 @@ fn leads_out_6(routes: &str) -> bool {
 /// The packages that an installation would remove, by the current lists. If apt fails, so will the installation.
 pub(in crate::apply) fn removed_by(machine: &Machine, names: &[String]) -> Vec<String> {
     let Some(program) = machine.find("apt-get").filter(|_| machine.is_live()) else { return Vec::new() };
-    let mut command = subprocess::command(&program, &["--simulate", "--quiet", "--allow-downgrades", "install", "--"]);
-    command.args(names);
+    let mut command = subprocess::command(&program, &APT_SETTINGS);
+    command.args(["--simulate", "--quiet", "--allow-downgrades", "install", "--"]).args(names);
     let output = subprocess::output_of(command).unwrap_or_default();
     output.lines().filter_map(|line| line.strip_prefix("Remv ")?.split(' ').next()).map(str::to_owned).collect()
 }

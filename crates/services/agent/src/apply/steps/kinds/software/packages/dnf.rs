@@ -1,5 +1,9 @@
 //! Checks packages with rpm, and installs them with dnf, or with yum on older systems.
 
+use std::path::Path;
+use std::process::Command;
+
+use muster_cloudinit::host::{DNF_OPTIONS, DNF_SETTINGS};
 use muster_cloudinit::{Package, Packages};
 
 use super::{run_unlocked, spelled};
@@ -40,11 +44,22 @@ pub(super) async fn run(context: &mut Context<'_>, what: &str, arguments: &[&str
     else {
         return Err(StepError::NoPackageManager { packages: what.to_owned() });
     };
-    let options = ["--assumeyes", "--setopt=exit_on_lock=False", "--setopt=skip_missing_names_on_install=False"];
-    // dnf refuses the option without which yum ignores unknown names.
-    let options = if name == "yum" { &options[..] } else { &options[..2] };
-    match run_unlocked(context, &LOCKS, || subprocess::command(&program, &[options, arguments].concat())).await? {
+    let command = || {
+        let mut command = command(&program);
+        command.args(arguments);
+        command
+    };
+    match run_unlocked(context, &LOCKS, command).await? {
         0 => Ok(()),
         code => Err(StepError::Exit { program: format!("{name} {}", arguments[0]), code }),
     }
+}
+
+/// dnf or yum with all options that decide its result.
+pub(super) fn command(program: &Path) -> Command {
+    let mut command = subprocess::command(program, &DNF_SETTINGS);
+    command.args(DNF_OPTIONS);
+    // dnf refuses the option without which yum ignores unknown names.
+    command.args(program.ends_with("yum").then_some("--setopt=skip_missing_names_on_install=False"));
+    command
 }

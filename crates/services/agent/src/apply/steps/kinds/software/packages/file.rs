@@ -99,10 +99,8 @@ impl Record {
 
     fn downgrade(&self, machine: &Machine) -> Option<Notice> {
         let installed = installed_version(machine, &self.package).ok()??;
-        let comparison =
-            subprocess::command(&machine.find("dpkg")?, &["--compare-versions", &installed, "gt", &self.version]);
         let effect = format!("it is downgraded from {installed} to {}", self.version);
-        subprocess::ask(comparison).ok()?.is_success().then(|| Notice {
+        super::database::is_newer(machine, &installed, &self.version).ok()?.then(|| Notice {
             item: Item::Package(self.package.clone()).to_string(),
             effect,
             interrupts_work: true,

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use muster_cloudinit::PackageHold;
+use serde::Deserialize;
 
 use super::database::STATUS;
 use super::{apt, dnf, run_quietly, uses_rpm};
@@ -14,6 +15,27 @@ use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
 /// Of dnf's plug-in `versionlock`, with lines such as `nginx-1:1.20.1-14.el9.*`.
 const VERSION_LOCKS: &str = "/etc/dnf/plugins/versionlock.list";
+/// The file that has taken its place in dnf 5; see dnf5-versionlock(8).
+const VERSION_LOCKS_5: &str = "/etc/dnf/versionlock.toml";
+
+#[derive(Deserialize)]
+struct VersionLocks {
+    #[serde(default)]
+    packages: Vec<VersionLock>,
+}
+
+#[derive(Deserialize)]
+struct VersionLock {
+    name: String,
+    #[serde(default)]
+    conditions: Vec<LockCondition>,
+}
+
+#[derive(Deserialize)]
+struct LockCondition {
+    key: String,
+    comparator: String,
+}
 
 #[async_trait]
 impl Applies for PackageHold {
@@ -68,7 +90,16 @@ pub(super) fn is_held(machine: &Machine, name: &str) -> Result<bool, StepError> 
         return Ok(apt::find(machine, name)?.is_some_and(|entry| entry.is_held));
     }
     let locks = files::read(&machine.inside(VERSION_LOCKS))?.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&locks).lines().any(|line| line.rsplitn(3, '-').nth(2) == Some(name)))
+    if String::from_utf8_lossy(&locks).lines().any(|line| line.rsplitn(3, '-').nth(2) == Some(name)) {
+        return Ok(true);
+    }
+
+    let path = machine.inside(VERSION_LOCKS_5);
+    let locks: VersionLocks = toml::from_slice(&files::read(&path)?.unwrap_or_default())
+        .map_err(|error| StepError::read(&path)(std::io::Error::other(error)))?;
+    // Other entries only exclude some versions.
+    let is_exact = |condition: &LockCondition| condition.key == "evr" && condition.comparator == "=";
+    Ok(locks.packages.iter().any(|lock| lock.name == name && lock.conditions.iter().any(is_exact)))
 }
 
 pub(super) async fn set(machine: &Machine, name: &str) -> Result<(), StepError> {

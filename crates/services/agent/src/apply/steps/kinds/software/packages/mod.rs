@@ -4,10 +4,12 @@ pub(in crate::apply) mod absent;
 pub(super) mod apt;
 pub(in crate::apply) mod configuration;
 pub(super) mod conflicts;
-mod database;
+pub(in crate::apply) mod daemons;
+pub(in crate::apply) mod database;
 mod dnf;
 pub(in crate::apply) mod file;
 pub(in crate::apply) mod hold;
+mod release;
 
 use std::io;
 use std::path::Path;
@@ -43,7 +45,7 @@ const APK_DATABASE: &str = "/lib/apk/db/installed";
 
 #[async_trait]
 impl Applies for Packages {
-    fn observe(&self, machine: &Machine, _: Option<&StepDetails>) -> Observation {
+    fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
         let database = database::path(machine);
         let mut differences = Vec::new();
         for package in missing(machine, self)? {
@@ -56,11 +58,19 @@ impl Applies for Packages {
             };
             differences.push(Difference::new(database, text).lacking(&Item::Package(name.clone())));
         }
+
+        // The image of a node may have a package, but no lists.
+        let release::Comparison { older, unknown } = release::compare(machine, self)?;
+        for package in older.into_iter().chain(unknown.into_iter().filter(|_| done.is_none())) {
+            let text = format!("the package {} gets the version of its release", package.name);
+            differences.push(Difference::new(database, text).lacking(&Item::Package(package.name.clone())));
+        }
         Ok(differences)
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
-        let missing = missing(machine, self).unwrap_or_default();
+        let mut missing = missing(machine, self).unwrap_or_default();
+        missing.extend(release::compare(machine, self).unwrap_or_default().older);
         let mut notices = conflicts::notices(machine, &conflicts::key(self));
         if !missing.is_empty() && machine.is_live() {
             let output =
@@ -75,7 +85,9 @@ impl Applies for Packages {
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
-        install(self, context).await
+        let applied = install(self, context).await?;
+        release::record(context.machine, self)?;
+        Ok(applied)
     }
 
     #[cfg(test)]
@@ -189,6 +201,7 @@ async fn install(packages: &Packages, context: &mut Context<'_>) -> Result<Appli
     let mut missing = missing(context.machine, packages)?;
     if !uses_rpm {
         missing.extend(apt::incomplete_tasks(packages, context).await?);
+        missing.extend(older_than_release(packages, context).await?);
     }
     if missing.is_empty() {
         return Ok(Applied::default());
@@ -216,14 +229,36 @@ async fn install(packages: &Packages, context: &mut Context<'_>) -> Result<Appli
     installed.map(|()| Applied::changed(true))
 }
 
+/// Fetches the lists if they lack a release. A node that cannot do that keeps the version that it has.
+async fn older_than_release<'a>(
+    packages: &'a Packages,
+    context: &mut Context<'_>,
+) -> Result<Vec<&'a Package>, StepError> {
+    let machine = context.machine;
+    let release::Comparison { older, unknown } = release::compare(machine, packages)?;
+    let Some(first) = unknown.first() else { return Ok(older) };
+    if apt::run(context, &first.name, &["update", "--option=APT::Update::Error-Mode=any"]).await.is_err() {
+        machine
+            .warn(format!("the version of {} is not checked, since the package lists cannot be fetched", first.name));
+        return Ok(older);
+    }
+    // apt says what is wrong with a release that is still unknown.
+    let release::Comparison { older, unknown } = release::compare(machine, packages)?;
+    Ok([older, unknown].concat())
+}
+
 /// Runs a program of the package manager without a step's log, as a removal has to.
 async fn run_quietly(machine: &Machine, name: &str, arguments: &[&str]) -> Result<(), StepError> {
     let failed = |source| StepError::Program { program: format!("{name} {}", arguments[0]), source };
     let program = machine.find(name).ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
     let backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST).until(Instant::now() + LOCK_WAIT);
     backoff.poll(|| held(machine, &apt::LOCKS).is_none()).await;
-    let mut command = subprocess::command(&program, arguments);
-    command.envs(muster_cloudinit::host::APT_ENVIRONMENT);
+    let mut command = match name {
+        "apt-get" => apt::command(machine, &program),
+        "dnf" => dnf::command(&program),
+        _ => subprocess::command(&program, &[]),
+    };
+    command.args(arguments);
     let result = subprocess::run_until(command, Instant::now() + crate::apply::limit::PACKAGES_TIMEOUT).await;
     result.map_err(|reason| failed(io::Error::other(format!("it {reason}"))))
 }
