@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_sql::{Connection, Row, params};
-use muster_task::{ItemPage, ItemView, Output, TaskId, TaskState};
+use muster_task::{ItemPage, ItemView, Outcome, Output, TaskId, TaskState};
 
 use crate::error::Fault;
 use crate::read::{details, timestamp};
@@ -87,7 +87,8 @@ fn add_run(item: &mut ItemView, row: &Row) -> Result<(), Fault> {
     item.duration_us = row.get::<Option<i64>>(5)?.map(natural);
     item.memory_bytes_max = row.get::<Option<i64>>(6)?.map(natural);
     let details = details(row, 9)?;
-    let stderr: Option<Vec<u8>> = row.get(10)?;
+    // The message of a run that has not started is in its outcome.
+    let stderr = row.get::<Option<Vec<u8>>>(10)?.filter(|_| !matches!(item.outcome, Some(Outcome::NotStarted { .. })));
     item.error = details.error.or_else(|| Output::last_line(&stderr?));
     item.folder = details.folder;
     Ok(())

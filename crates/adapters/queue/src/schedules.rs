@@ -159,7 +159,7 @@ impl Schedules {
         if let Some(cluster) = self.cluster_of(&entry.name).filter(|_| entry.cluster.is_none()) {
             return Ok(Err(QueueError::Refused(OfCluster(cluster).into())));
         }
-        // One schedule of a stored cluster file must not keep the others from being set.
+        // The items of a cluster's schedule are checked when it is due, where a refusal becomes visible.
         let task = &entry.schedule.task;
         let checked = task.check().and_then(|()| if entry.cluster.is_none() { task.check_items() } else { Ok(()) });
         let checked = checked.map_err(Into::into).and_then(|()| parse(&entry));
@@ -215,21 +215,30 @@ impl Driver {
             if let Due::Replace(last) = due {
                 self.queue.cancel(last, "the next one of its schedule is due");
             }
-            let mut started = None;
-            if due != Due::Skip {
-                match self.submit(now, Submission::new(vec![spec], None)?)? {
-                    Ok(ids) => started = TaskSet::single(&ids),
-                    Err(error) => {
-                        tracing::warn!(name, error = muster_stdx::chain(&error), "a scheduled task was rejected");
-                    }
-                }
-            }
+            let started = if due == Due::Skip { None } else { self.submit_scheduled(now, &name, spec)? };
             let (_, entry) = self.schedules.entries.get_mut(&name).expect("it is due");
             entry.next_ms = next_ms;
             entry.last_task = started.or(entry.last_task);
             write(&self.connection, entry)?;
         }
         Ok(())
+    }
+
+    /// If the items of a cluster's schedule are refused, a task fails in their place, so that `status` reports it.
+    fn submit_scheduled(&mut self, now: Now, name: &str, spec: TaskSpec) -> Result<Option<TaskId>, Fault> {
+        let refusal = spec.check_items().err();
+        let spec = if refusal.is_some() { TaskSpec { name: spec.name, ..TaskSpec::new(&["false"]) } } else { spec };
+        let started = match self.submit(now, Submission::new(vec![spec], None)?)? {
+            Ok(ids) => TaskSet::single(&ids),
+            Err(error) => {
+                tracing::warn!(name, error = muster_stdx::chain(&error), "a scheduled task was rejected");
+                None
+            }
+        };
+        if let Some((id, refusal)) = started.zip(refusal) {
+            self.queue.halt(id, &format!("its schedule cannot run: {refusal}"));
+        }
+        Ok(started)
     }
 }
 

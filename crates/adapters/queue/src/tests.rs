@@ -8,8 +8,8 @@ use std::time::Duration;
 use muster_queue::{Now, Settings};
 use muster_queue_port::{Frontend, QueueError, WorkSource as _};
 use muster_task::{
-    Attach, Ended, Exchange, Items, Outcome, Output, OutputChunk, Reply, RerunRequest, Resources, RunId, SharedFile,
-    Stream, TaskId, TaskSet, TaskSpec, TaskState, WorkerId,
+    Attach, DataFile, Ended, Exchange, Items, Outcome, Output, OutputChunk, Reply, RerunRequest, Resources, RunId,
+    SharedFile, Stream, TaskId, TaskSet, TaskSpec, TaskState, WorkerId,
 };
 use muster_testkit::Postgres;
 use muster_types::Timestamp;
@@ -409,6 +409,20 @@ async fn schedules_of_clusters_wait_for_their_list_and_leave_those_of_users_alon
     assert!(bench.queue().remove_schedule("lab/a".into()).await.is_err());
     bench.queue().set_cluster_schedules(Vec::new()).await.unwrap();
     assert_eq!(bench.queue().schedules().await.unwrap(), [own]);
+}
+
+#[tokio::test]
+async fn a_schedule_whose_items_are_refused_leaves_a_failed_task() {
+    let bench = Bench::new();
+    let mut entry = schedule("lab/a", "* * * * *");
+    entry.schedule.task = TaskSpec { outputs: vec![DataFile::output("out:s3://b/{{.}}").unwrap()], ..list("a a") };
+    assert!(bench.queue().put_schedule(entry.clone()).await.is_err());
+    bench.queue().set_cluster_schedules(vec![ScheduleEntry { cluster: Some("lab".into()), ..entry }]).await.unwrap();
+    bench.passed_ms.fetch_add(60_000, Ordering::Relaxed);
+    bench.queue().stats().await.unwrap();
+    let task = bench.view(1).await;
+    assert_eq!(task.state, TaskState::Failed);
+    assert!(task.reason.unwrap().starts_with("its schedule cannot run: the items 1 and 2 would store `out`"));
 }
 
 #[tokio::test]

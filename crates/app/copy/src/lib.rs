@@ -54,9 +54,9 @@ async fn choose(copy: &Copy<'_>) -> Result<Summary, Failure> {
         Some(to) if remote.is_empty() => Box::pin(to_nodes::upload(copy, words()?, to)).await,
         None if remote.len() == sources.len() => Box::pin(machines::download(copy, &remote, &word(&target)?)).await,
         _ if !remote.is_empty() => Err(Failure::usage("cannot copy between nodes", between)),
-        _ if !has_url && sources.iter().chain([&target]).any(CopyPath::resembles_remote) => Err(Failure::usage(
+        _ if !has_url && location::is_meant_for_nodes(&sources, &target) => Err(Failure::usage(
             "none of the paths is on a node or a URL",
-            "a path on nodes is NODES:/PATH; on this machine, write ./ before a name with `:` or `@`",
+            "a path on nodes is NODES:/PATH; on this machine, write ./ before the name",
         )),
         _ => Box::pin(between_systems(copy, words()?, word(&target)?)).await,
     }

@@ -1,7 +1,7 @@
 //! Parses the paths of `muster copy`.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use muster_app::env::UPLOAD_ROOT;
 use muster_app::error::Failure;
@@ -44,10 +44,8 @@ impl CopyPath {
         }
     }
 
-    /// Whether it is a path of this machine such as `web-1:notes`, which was probably meant for nodes.
-    pub(crate) fn resembles_remote(&self) -> bool {
-        let Self::Here(path) = self else { return false };
-        path.to_string_lossy().split('/').next().is_some_and(|first| first.contains([':', '@']))
+    fn here(&self) -> Option<&Path> {
+        if let Self::Here(path) = self { Some(path) } else { None }
     }
 
     pub(crate) fn remote(&self) -> Option<&Remote> {
@@ -92,6 +90,14 @@ impl Remote {
     pub(crate) fn with_cluster(&self, nodes: &str) -> String {
         format!("{}{nodes}", self.machines.rfind(':').map_or("", |at| &self.machines[..=at]))
     }
+}
+
+/// Whether a copy within this machine is probably a mistake: it has a path such as `web-1:notes`, or copies a file to `web-1`.
+pub(crate) fn is_meant_for_nodes(sources: &[CopyPath], target: &CopyPath) -> bool {
+    let names_nodes = |path: &Path| path.to_string_lossy().split('/').next().is_some_and(|it| it.contains([':', '@']));
+    let is_new_name = target.here().is_some_and(|path| !path.to_string_lossy().contains('/') && !path.exists());
+    let sources = || sources.iter().filter_map(CopyPath::here);
+    sources().chain(target.here()).any(names_nodes) || is_new_name && !sources().all(Path::is_dir)
 }
 
 #[cfg(test)]

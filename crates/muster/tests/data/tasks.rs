@@ -118,6 +118,7 @@ fn logs_keep_their_order_and_earlier_attempts_and_items_name_their_errors() {
         exits 0 muster task show 1.2; says 'value  *liver'; says 'earlier  *attempt 1: it exited with code 1'
         echo '{"command": ["pwd"], "memory": "100M", "retry": 2}' >tasks; same $PWD $(run --file tasks)
         same 'failed success failed' "$(for task in 1 2 3; do muster task status $task; done | xargs)"
-        mkdir folder; mv list folder; muster copy folder twin; diff -r folder twin"#,
+        mkdir folder; mv list folder; muster copy folder twin; diff -r folder twin
+        exits 64 muster copy tasks web-1; exits 64 muster copy folder web-1:srv"#,
     );
 }

@@ -90,6 +90,8 @@ fn tasks_schedules_and_operators_are_still_known() {
     assert_eq!(sandbox.muster(&["task", "result", "1"]).success().stdout, "lab\n");
     let failed = json(&["task", "show", "2", "--json"]);
     assert!(failed.to_string().contains("failed"), "{failed}");
+    assert_eq!(json(&["task", "items", "2", "--json"])["items"][0]["error"], "no");
+    assert_eq!(json(&["task", "rerun", "2", "--memory", "1G", "--json"])["ids"], "2");
     sandbox.muster(&["task", "cancel", "3"]).success();
     let schedules = sandbox.muster(&["task", "schedule", "ls"]).success().stdout;
     assert!(schedules.contains("30 2 * * *"), "{schedules}");
