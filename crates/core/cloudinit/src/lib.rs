@@ -24,6 +24,7 @@ mod userdata;
 mod withheld;
 
 pub use access::grants::{Grant, GrantKind, ended_passwords, grants, keys_of, losing_access, managed_grants, revoked};
+pub use access::rights::{key_in, only_grants_access, rights_in, without_rights};
 pub use access::{gives_access, is_read_by_muster, may_be_configuration};
 pub use append::{find_addition, place_addition};
 pub use diff::merge_applied::with_past;
@@ -44,6 +45,7 @@ pub use kinds::paths::line_file::LineFile;
 pub use kinds::paths::line_rule::{Ambiguous, LineChange, LineHistory, LineRule, LineUndo};
 pub use kinds::paths::lines::Lines;
 pub use kinds::paths::link::Link;
+pub use kinds::paths::removed_lines::RemovedLines;
 pub use kinds::reload::{Reload, only_reloads};
 pub use kinds::software::archive::Archive;
 pub use kinds::software::download::{Checkout, Download, DownloadForm};

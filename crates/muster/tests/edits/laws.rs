@@ -102,9 +102,11 @@ pub(crate) fn not_kept(status: &Value, prunes: bool, differences: Vec<Difference
     unexplained(differences, |place| {
         let own =
             items(&status["kept"]).filter(|kept| place == CLUSTER || items(&kept["nodes"]).any(|node| node == place));
-        let names = own.filter_map(|kept| kept["item"].as_str());
-        let allowed = names.filter(|name| !prunes || LASTING.iter().any(|kind| name.starts_with(kind)));
-        allowed.map(|name| format!("item {name}")).collect()
+        let is_allowed = |kept: &&Value| {
+            let [name, reason] = ["item", "reason"].map(|key| kept[key].as_str().unwrap_or_default());
+            !prunes || LASTING.iter().any(|kind| name.starts_with(kind)) || reason.starts_with("the host had it")
+        };
+        own.filter(is_allowed).filter_map(|kept| Some(format!("item {}", kept["item"].as_str()?))).collect()
     })
 }
 
@@ -172,10 +174,13 @@ pub(crate) fn is_empty(plan: &Value) -> bool {
 /// What hosts have after `down` that they did not have at first, and that its report does not name as a whole word.
 pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<Difference> {
     let words: BTreeSet<&str> = report.split([' ', ',', ';', ':', '`', '"', '(', ')', '\n']).collect();
+    let is_ended = |difference: &Difference| difference.fact.split(' ').nth(1) == Some("daemon");
     let is_listed = |difference: &&Difference| {
         let parts: Vec<&str> = difference.fact.split(' ').collect();
         let is_created = |fact: String| !first.has(&difference.place, &fact);
         match parts[..] {
+            // Access that the host had stays ended.
+            _ if difference.is_access() && difference.kind == DifferenceKind::Missing && is_ended(difference) => true,
             ["file" | "folder", path] if MADE_BY_COMMANDS.iter().any(|start| path.starts_with(start)) => {
                 words.contains("commands")
             }

@@ -66,6 +66,8 @@ pub(crate) struct Part {
     option_shows: BTreeMap<String, Vec<String>>,
     /// Scripts that change it by hand, keyed by name.
     pub(crate) by_hand: BTreeMap<String, String>,
+    /// A script that gives a host its first form, as another tool would. It runs if a sequence begins with that form.
+    pub(crate) host_has: Option<String>,
     /// Options whose edit `up` may refuse before its first change.
     pub(crate) may_refuse: Vec<String>,
     /// A folder that it declares as the only copy of data.

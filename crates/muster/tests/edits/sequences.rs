@@ -70,6 +70,11 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up bootcmd=1 job.owner=2; hand:job.edit; up job.owner=1 bootcmd=2",
     "hosts: up scratch=1; hand:scratch.unmount; reboot",
     "hosts: up gossip.port=1; fail:command gossip=0; up job=1",
+    "hosts: up old-job=1 old-setting=1 old-link=1 old-line=1 old-rule=1 old-member=1; \
+     up old-job=2 old-setting=2 old-link=2 old-line=2 old-rule=2 old-member=2; \
+     up old-job=0 old-setting=0 old-link=0 old-line=0 old-rule=0 old-member=0",
+    "used: up old-job=1 old-setting=1 old-link=1 old-line=1 old-rule=1 old-member=1; \
+     fail:command old-job=0 old-setting=0 old-link=0 old-line=0 old-rule=0 old-member=0; up; rollback",
 ];
 
 #[test]

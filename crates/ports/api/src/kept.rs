@@ -52,6 +52,7 @@ pub struct Removal {
 /// What the owner knows about a document beyond its steps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
 pub struct Origins {
     /// The recipe of each file, by its path, and of each other item, by its name. All others are the group's own.
     pub recipes: BTreeMap<String, String>,
@@ -75,9 +76,15 @@ pub struct Origins {
     /// The ids of the steps that cannot be reverted. `None` if the owner or the agent was older than 0.5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub irreversible: Option<BTreeSet<String>>,
-    /// The account with which the owner logs in to this existing host, if it is known. It is given only when a user leaves.
+    /// The account with which the owner logs in to this existing host, if it is known. It is given only when a user loses access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_account: Option<String>,
+    /// The keys with which it may log in there, as lines of `authorized_keys`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login_keys: Option<String>,
+    /// Whether the node returns to this document by itself, after a run that has failed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_revert: bool,
     /// Whether a revert or rollback returns the node to this document.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_earlier: bool,

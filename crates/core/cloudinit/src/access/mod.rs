@@ -4,6 +4,7 @@ mod entry;
 mod files;
 mod formats;
 pub(crate) mod grants;
+pub(crate) mod rights;
 
 pub(crate) use self::entry::{Access, Entry};
 pub(crate) use self::files::{add_line, is_required, lines_of};

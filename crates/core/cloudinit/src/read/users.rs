@@ -223,7 +223,7 @@ fn user(fields: &mut Fields, item: &Tree, name: &str) -> User {
         shell: path_field(fields, item, "shell"),
         default_shell: path_field(fields, item, "default_shell"),
         group_ids: group_ids(fields, item).into_iter().collect(),
-        expires_on_removal: fields.flag(item, "expire_on_removal", false),
+        expires_on_removal: fields.flag(item, "expire_on_removal", true),
         has_ended: false,
         home: path_field(fields, item, "homedir"),
         create_home: !(system || no_home),

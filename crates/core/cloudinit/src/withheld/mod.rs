@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::barred::Barred;
 use self::replacements::Replacements;
-use crate::access::grants::{GrantKind, ended_passwords, revoked};
+use crate::access::grants::{Grant, GrantKind, ended_passwords, revoked};
 use crate::access::{self, Access, Entry, add_line, is_required, lines_of};
 use crate::document::CloudConfig;
 use crate::{FileStep, Lock, Step, StepKind, User};
@@ -63,6 +63,20 @@ impl Withheld {
 
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty()
+    }
+
+    /// Whether it has this membership or account.
+    pub fn has_grant(&self, Grant { user, kind }: &Grant) -> bool {
+        match kind {
+            GrantKind::Group(group) => self.has(user, Access::Membership(group.clone())),
+            GrantKind::Account => self.has(user, Access::Account),
+            GrantKind::Keys | GrantKind::Sudo | GrantKind::Password => false,
+        }
+    }
+
+    /// Whether it has this line of the user's `ssh_authorized_keys`.
+    pub fn has_key(&self, user: &str, line: &str) -> bool {
+        self.has(user, Access::Key(line.to_owned()))
     }
 
     /// The files and the users that it concerns.

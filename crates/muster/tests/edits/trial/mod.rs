@@ -93,6 +93,7 @@ pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
 
 impl Trial<'_> {
     fn run(mut self) {
+        self.prepare_hosts();
         let first = self.lab.snapshot();
         for step in &self.sequence.steps {
             self.steps += 1;
@@ -105,6 +106,18 @@ impl Trial<'_> {
         }
         self.steps += 1;
         self.remove(&first, Self::down);
+    }
+
+    /// The clusters with which this one is compared get hosts that have had nothing.
+    fn prepare_hosts(&self) {
+        let first = self.sequence.steps.first().filter(|step| step.action == Action::Up(None));
+        let settings = self.settings.edited(first.map_or(&[], |step| &step.edits));
+        let parts = settings.0.iter().filter(|(setting, value)| !setting.contains('.') && **value == 1);
+        for script in parts.filter_map(|(part, _)| model::part_of(part).host_has.as_deref()) {
+            for node in [FIRST, SECOND] {
+                self.lab.machine(node).unwrap().run(script).success();
+            }
+        }
     }
 
     fn take(&mut self, step: &Step) {

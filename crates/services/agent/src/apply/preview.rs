@@ -19,7 +19,7 @@ use super::step_runner::Mode;
 use super::steps::kinds::copy::handover::Handover;
 use super::steps::kinds::{Forecast, copy};
 use super::steps::undo::Undoer;
-use super::steps::{Dependents, Machine};
+use super::steps::{Dependents, Grants, Machine, Terms};
 use super::{Applier, ApplyRefusal, Shared, plan, steps};
 
 /// The most differences that are named for one step.
@@ -112,6 +112,7 @@ impl Shared {
         let machine = removed.handover(&machine, &document.steps).and_then(Handover::into_machine);
         let machine = machine.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
 
+        machine.set_terms(Terms::of_document(&machine, origins, &document.steps));
         let mut preview = Preview { abandoned: plan::abandoned(&facts, &slots, &document), ..Preview::default() };
         (preview.removals, preview.kept) =
             removed.predict(&Undoer { machine: &machine, ..self.undoer(&document.steps) });
@@ -125,7 +126,10 @@ impl Shared {
             let done = earlier.filter(|done| done.hash == step.hash.as_str());
             let mut forecast = if let Some(copied) = step.copy() {
                 match copy::survey(&machine, copied) {
-                    Ok(survey) if !survey.has_changes() => continue,
+                    Ok(survey) if !survey.has_changes() => {
+                        preview.notices.extend(survey.takeover(copied));
+                        continue;
+                    }
                     Ok(survey) => {
                         due.extend(dependents.of_changes(copied, &survey.changed_paths()));
                         survey.into_forecast(copied)
@@ -186,15 +190,24 @@ impl Shared {
         preview.steps.extend(self.drifted_services(&hash));
         preview.steps.extend(self.drifted_journal(&hash));
 
-        let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
-        let given = grants(&document.steps);
-        let without_keys =
-            holders.into_iter().filter(|user| !given.contains(&Grant { user: user.clone(), kind: GrantKind::Keys }));
-        preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(&machine, user)).collect();
-        let ending = self.grants().ending(&document.steps).map_err(std::io::Error::other);
-        preview.revoked = ending.map_err(ApplyRefusal::Journal)?.iter().map(Grant::line).collect();
+        let grants = Grants { machine: &machine, ..self.grants() };
+        predict_access(&grants, &document.steps, &mut preview)
+            .map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         Ok(preview)
     }
+}
+
+fn predict_access(list: &Grants<'_>, steps: &[Step], preview: &mut Preview) -> Result<(), steps::StepError> {
+    let given = grants(steps);
+    let has_keys = |user: &String| given.contains(&Grant { user: user.clone(), kind: GrantKind::Keys });
+    let without_keys = list.holders_of_keys()?.into_iter().filter(|user| !has_keys(user));
+    preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(list.machine, user)).collect();
+
+    let (ended, notices) = list.predict(steps)?;
+    preview.revoked = ended.iter().map(Grant::line).collect();
+    preview.notices.extend(notices);
+    preview.notices.extend(list.takeovers(steps)?);
+    Ok(())
 }
 
 /// A file that is declared absent is not kept, whoever has written it.

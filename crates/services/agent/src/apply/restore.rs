@@ -9,8 +9,9 @@ use muster_types::NodeName;
 
 use super::journal::Journal;
 use super::removal::{Handover, List, Transition};
+use super::steps::undo::takeover::Occasion;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
-use super::steps::{Grants, Machine, StepError, StoredDocument, expire, given_by};
+use super::steps::{Grants, Machine, StepError, StoredDocument, Terms, expire, given_by};
 use crate::migrations;
 use crate::node::records::DamagedRecords;
 
@@ -43,13 +44,14 @@ pub async fn restore_host(shared: SharedFiles, login: Option<String>) -> Result<
         carried: &[],
         origins: &Origins::default(),
     };
-    let undoer = Undoer { machine: &machine, folder, wanted: &[] };
+    let undoer = Undoer { machine: &machine, folder, wanted: &[], occasion: Occasion::Return };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
     undo::Ledger::on(&machine).remember_created_users().map_err(|error| error.one_line())?;
     let login = login.map_or(OwnerLogin::Unknown, |name| OwnerLogin::Account { name, key: None });
+    machine.set_terms(Terms::new(login, &[]));
     let last = LastDocument(given_by(&machine, &steps));
     let grants = Grants { machine: &machine, path: &folder.join("grants"), document: &last };
-    let leaving = grants.leaving_accounts(&login).map_err(|error| error.one_line())?;
+    let leaving = grants.leaving_accounts().map_err(|error| error.one_line())?;
     let has_filter = crate::port_filter::has_settings();
     let restored = earlier.clone().undo_for_good(&transition, &undoer, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };

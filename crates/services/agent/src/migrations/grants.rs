@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_cloudinit::{Grant, GrantKind};
 
 use super::node::Node;
-use crate::apply::steps::{StepError, given_by, grant_list, possibly_given};
+use crate::apply::steps::{StepError, given_by, grant_list};
 
 const FILE: &str = "apply/grants";
 
@@ -21,7 +21,7 @@ pub(super) fn start(node: &mut Node<'_>) -> Result<(), StepError> {
     }
 
     unlisted.extend(lost_end(node, &known)?);
-    let list = &known | &possibly_given(node.machine, unlisted)?;
+    let list = &known | &unlisted;
     node.replace(FILE, grant_list::text(&list).as_bytes())
 }
 
@@ -29,16 +29,16 @@ pub(super) fn start(node: &mut Node<'_>) -> Result<(), StepError> {
 pub(super) fn add_checksum(node: &mut Node<'_>) -> Result<(), StepError> {
     let Some(content) = node.read(FILE)?.filter(|content| grant_list::parse(content).is_none()) else { return Ok(()) };
     let known = grant_list::whole_lines(&content);
-    let list = &known | &possibly_given(node.machine, lost_end(node, &known)?)?;
+    let list = &known | &lost_end(node, &known)?;
     node.replace(FILE, grant_list::text(&list).as_bytes())
 }
 
-/// Earlier agents have listed only the accounts with `expire_on_removal`. A damaged list is rebuilt when it is read.
-pub(super) fn add_accounts(node: &mut Node<'_>) -> Result<(), StepError> {
+/// Earlier agents have not listed all accounts, and no membership that the host had. A damaged list is rebuilt when it is read.
+pub(super) fn add_accounts_and_groups(node: &mut Node<'_>) -> Result<(), StepError> {
     let Some(known) = node.read(FILE)?.and_then(|content| grant_list::parse(&content)) else { return Ok(()) };
     let given = given_by(node.machine, &node.document()?.steps);
     let mut list = known.clone();
-    list.extend(given.into_iter().filter(|grant| grant.kind == GrantKind::Account));
+    list.extend(given.into_iter().filter(|grant| matches!(grant.kind, GrantKind::Account | GrantKind::Group(_))));
     if list == known { Ok(()) } else { node.replace(FILE, grant_list::text(&list).as_bytes()) }
 }
 

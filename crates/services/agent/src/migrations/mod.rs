@@ -28,13 +28,17 @@ struct Migration {
 }
 
 /// The marker counts these, so a new one goes to the end.
-const MIGRATIONS: [Migration; 6] = [
+const MIGRATIONS: [Migration; 7] = [
     Migration { task: "convert the backups of this host's files", run: host_backups::migrate },
     Migration { task: "start the record of this machine's changes", run: ledger::migrate },
     Migration { task: "start the list of the access that users have got", run: grants::start },
     Migration { task: "take over the units and the software that scripts have set up", run: scripts::migrate },
     Migration { task: "add a checksum to the list of the access that users have got", run: grants::add_checksum },
-    Migration { task: "list the accounts that expire when they leave", run: grants::add_accounts },
+    Migration { task: "list the accounts that expire when they leave", run: grants::add_accounts_and_groups },
+    Migration {
+        task: "take over the accounts and memberships that the host had",
+        run: grants::add_accounts_and_groups,
+    },
 ];
 
 #[derive(Debug, thiserror::Error)]

@@ -15,3 +15,4 @@ pub(crate) mod peer_reports;
 pub(crate) mod preflight;
 pub(crate) mod probes;
 pub(crate) mod protection;
+pub(crate) mod way_in;

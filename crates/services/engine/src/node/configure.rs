@@ -20,6 +20,7 @@ use crate::compile::{Members, RenderFault, Rendered};
 use crate::engine::name_list::some;
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::protection;
+use crate::inspect::way_in::WayIn;
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::context::{NodeRun, Source};
@@ -192,7 +193,7 @@ pub(crate) async fn apply(
     let limit = node.desired.and_then(|desired| desired.timeout);
     let steps = &rendered.document.steps;
     let offered = downloads::offered(steps);
-    let login_account = Box::pin(login_account(node, steps)).await;
+    let way_in = Box::pin(way_in(node, steps)).await;
     let limit = limit.unwrap_or_else(|| DEFAULT_TIMEOUT.saturating_add(command_timeouts(steps)));
     let deadline = Instant::now() + limit;
     if !node.outdated.is_empty() {
@@ -211,7 +212,7 @@ pub(crate) async fn apply(
     loop {
         let offered_sources = offered.difference(&supplied).cloned().collect();
         let mut request = ApplyRequest { reload: progress.reloads, offered_sources, ..request(node, rendered)? };
-        request.origins.login_account.clone_from(&login_account);
+        way_in.add_to(&mut request.origins);
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
             Ok(Ok(())) => match progress.failed.take() {
@@ -250,23 +251,14 @@ pub(crate) async fn apply(
     }
 }
 
-/// An account that leaves these steps expires, unless the owner needs it. Finding that out takes a log-in.
-async fn login_account(node: &NodeRun<'_>, steps: &[Step]) -> Option<String> {
-    let host = node.desired.and_then(host_of)?;
-    let may_lose_user = match stored::applied(&node.record) {
-        Applied::Nothing => false,
-        Applied::Unreadable => true,
-        Applied::Known(former) => {
-            let ids: BTreeSet<&StepId> = steps.iter().map(|step| &step.id).collect();
-            former.steps.iter().any(|step| matches!(step.kind, StepKind::User(_)) && !ids.contains(&step.id))
-        }
+async fn way_in(node: &NodeRun<'_>, steps: &[Step]) -> WayIn {
+    let Some(desired) = node.desired else { return WayIn::default() };
+    let former = match stored::applied(&node.record) {
+        Applied::Nothing => return WayIn::default(),
+        Applied::Unreadable => None,
+        Applied::Known(former) => Some(former.steps.as_slice()),
     };
-    if !may_lose_user {
-        return None;
-    }
-
-    let hosts = node.run.config.providers.existing_hosts()?;
-    Some(hosts.login_account(host).await?.name)
+    WayIn::for_edit(&node.run.config, desired, former, steps).await
 }
 
 fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop> {

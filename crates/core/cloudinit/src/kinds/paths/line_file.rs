@@ -126,6 +126,14 @@ impl LineFile {
         })
     }
 
+    /// Where a line belongs that has had this position, after this line.
+    pub(super) fn former_position(&self, previous: Option<&Line>, index: usize) -> usize {
+        let anchors =
+            previous.into_iter().flat_map(|line| self.similar(line).filter(move |at| self.lines[*at] == *line));
+        let nearest = anchors.map(|at| at + 1).min_by_key(|at| at.abs_diff(index));
+        nearest.unwrap_or(self.lines.len().min(index))
+    }
+
     /// Replaces a range of lines.
     pub(super) fn splice(&mut self, range: Range<usize>, new: Vec<Line>) {
         range.clone().for_each(|at| self.unindex(at));

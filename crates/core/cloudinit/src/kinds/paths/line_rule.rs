@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::line_file::{Line, LineFile, Scope, are_equal, bare, header};
 use super::line_start::first_word;
+use super::removed_lines::RemovedLines;
 use crate::fingerprint::Fingerprint;
 
 /// How many of its earlier texts a rule recognises.
@@ -53,6 +54,9 @@ pub struct LineHistory {
     distinct: Vec<Line>,
     has_added_section: bool,
     has_added_line_break: bool,
+    /// Whether the file had one of its texts already.
+    #[serde(default)]
+    had_text: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +156,7 @@ impl LineRule {
             }
             history.written.retain(|text| *text != added);
             history.written.insert(0, added.clone());
+            history.had_text = history.is_taken_over();
             history.written.truncate(WRITTEN_MAX);
         }
         Ok(LineChange { overwrites_edit: !is_known && removed != added, removed, added, history })
@@ -291,12 +296,48 @@ impl LineHistory {
             distinct: rule.new_lines(file, None).into_iter().filter(is_distinct).collect(),
             has_added_section: false,
             has_added_line_break: false,
+            had_text: false,
         }
     }
 
     fn knows(&self, line: &Line) -> bool {
         let originals = self.originals.iter().map(|original| &original.line);
         originals.chain(self.written.iter().flatten()).any(|known| bare(known) == bare(line))
+    }
+
+    /// Whether the file had the rule's text before the rule.
+    pub fn is_taken_over(&self) -> bool {
+        let originals = self.original_lines();
+        self.had_text || !originals.is_empty() && self.written.iter().any(|text| are_equal(text, &originals))
+    }
+
+    /// Whether the rule gives a value to whatever line has its key or matches, instead of naming one text.
+    pub fn is_setting(&self) -> bool {
+        self.rule.key.is_some() || self.rule.pattern.is_some()
+    }
+
+    pub fn is_in(&self, file: &LineFile) -> bool {
+        self.place(file, &self.rule.scope(file)).is_some()
+    }
+
+    /// Whether this other rule wants the same text.
+    pub fn is_continued_by(&self, rule: &LineRule, file: &LineFile) -> bool {
+        let is_same = |text: &Vec<Line>| are_equal(text, &rule.new_lines(file, text.first()));
+        !rule.is_absent && rule.section == self.rule.section && self.written.first().is_some_and(is_same)
+    }
+
+    /// Removes the rule's text, and returns the lines that the file had in its place before the rule.
+    pub fn take_out(&self, file: &mut LineFile) -> Option<RemovedLines> {
+        let mut removed = None;
+        while let Some(place) = self.place(file, &self.rule.scope(file)) {
+            removed.get_or_insert_with(|| RemovedLines::at(file, place.start, self.original_lines()));
+            file.splice(place, Vec::new());
+        }
+        removed
+    }
+
+    fn original_lines(&self) -> Vec<Line> {
+        self.originals.iter().map(|original| original.line.clone()).collect()
     }
 
     /// What `undo` would do.
@@ -324,17 +365,12 @@ impl LineHistory {
 
         if self.rule.is_absent {
             for Original { line, index, previous } in &self.originals {
-                let anchors = previous.iter().flat_map(|previous| {
-                    let lines = file.lines();
-                    file.similar(previous).filter(move |at| lines[*at] == *previous)
-                });
-                let nearest = anchors.map(|at| at + 1).min_by_key(|at| at.abs_diff(*index));
-                let at = nearest.unwrap_or(file.lines().len().min(*index));
+                let at = file.former_position(previous.as_ref(), *index);
                 file.splice(at..at, vec![line.clone()]);
             }
         } else if let Some(place) = self.place(file, &self.rule.scope(file)) {
             let was_last = place.end == file.lines().len();
-            file.splice(place, self.originals.iter().map(|original| original.line.clone()).collect());
+            file.splice(place, self.original_lines());
             let scope = self.rule.scope(file);
             if let Some(header) = scope.positions().next().filter(|_| self.has_added_section && scope.len() == 1) {
                 file.remove(header);

@@ -7,3 +7,4 @@ pub mod line_rule;
 mod line_start;
 pub mod lines;
 pub mod link;
+pub mod removed_lines;

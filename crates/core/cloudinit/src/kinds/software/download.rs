@@ -56,12 +56,14 @@ impl Download {
 
     /// The kind of the item of a single file.
     pub const FILE: &str = "download";
+    /// The kind of the item of a checkout.
+    pub const COMMIT: &str = "git";
 
     pub fn item(&self) -> Item {
         let kind = match self.form {
             DownloadForm::File { .. } => Self::FILE,
             DownloadForm::Archive { .. } => "archive",
-            DownloadForm::Commit => "git",
+            DownloadForm::Commit => Self::COMMIT,
         };
         Item::Software { kind: kind.to_owned(), folder: self.path.clone() }
     }

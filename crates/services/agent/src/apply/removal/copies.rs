@@ -31,7 +31,8 @@ impl List {
             {
                 let effect =
                     Effect { item: Item::Leftovers(path.clone()), step: format!("copies[{path}]"), value: None };
-                leftovers.push(Entry::due(effect, self.origins.recipes.get(path).cloned()));
+                let recipe = self.origins.recipes.get(path).cloned();
+                leftovers.push(Entry { occasion: self.occasion(), ..Entry::due(effect, recipe) });
             }
         }
         self.add_all(leftovers);

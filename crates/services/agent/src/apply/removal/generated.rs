@@ -9,6 +9,7 @@ use super::list::{Entry, List, NOT_PRUNED};
 use crate::apply::Applier;
 use crate::apply::request::blocking;
 use crate::apply::steps::StepError;
+use crate::apply::steps::undo::takeover::Occasion;
 
 /// The state of such a file.
 #[derive(Debug, Clone, Copy)]
@@ -45,11 +46,10 @@ impl Applier {
         let undoer = self.shared.undoer(run.steps());
         let mut list = List::read(undoer.folder).map_err(StepError::Journal)?;
         let entry = |reason: Option<&str>| Entry {
-            effect: Effect { item: item.clone(), step: String::new(), value: None },
-            recipe: None,
-            is_shared: false,
-            is_for_data: false,
             reason: reason.map(str::to_owned),
+            // No cluster file declares such a file, so it is not taken over.
+            occasion: Occasion::Return,
+            ..Entry::due(Effect { item: item.clone(), step: String::new(), value: None }, None)
         };
         match state {
             Generated::Used if list.has(&item) => list.remove(&item),

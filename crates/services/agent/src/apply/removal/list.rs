@@ -5,13 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_api::{Kept, Origins, Removal};
-use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, items};
+use muster_cloudinit::{Class, CloudConfig, Effect, Item, Purpose, Step, StepKind, Withheld, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
 use super::reloads::Reloads;
 use crate::apply::journal::{Done, Facts};
 pub(super) use crate::apply::steps::kinds::copy::departure::NOT_PRUNED;
+use crate::apply::steps::undo::Undoer;
+use crate::apply::steps::undo::takeover::Occasion;
 use crate::apply::steps::{Dependents, Machine};
 use crate::node::records::{self, Loss};
 
@@ -53,6 +55,8 @@ pub(super) struct Entry {
     /// Whether data on the machine may need it.
     #[serde(default)]
     pub(super) is_for_data: bool,
+    #[serde(default)]
+    pub(super) occasion: Occasion,
 }
 
 /// The change from one document to the next.
@@ -66,10 +70,6 @@ pub(in crate::apply) struct Transition<'a> {
 }
 
 impl List {
-    pub(in crate::apply) fn login_account(&self) -> Option<&str> {
-        self.origins.login_account.as_deref()
-    }
-
     pub(in crate::apply) fn path(folder: &Path) -> PathBuf {
         folder.join(FILE)
     }
@@ -148,6 +148,7 @@ impl List {
                     reason: is_for_data.then(|| FOR_DATA.to_owned()),
                     is_shared: false,
                     is_for_data,
+                    occasion: self.occasion(),
                 });
             }
         }
@@ -156,7 +157,7 @@ impl List {
         for item in old_origins.units.iter().cloned().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
             let recipe = recipe_of(&effect.item);
-            self.add(Entry::due(effect, recipe));
+            self.add(Entry { occasion: self.occasion(), ..Entry::due(effect, recipe) });
         }
         for (port, what) in
             old_origins.open_ports.clone().into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted))
@@ -205,7 +206,22 @@ impl List {
         let is_kept = |entry: &&Entry| entry.reason.is_some() && !matches!(entry.effect.item, Item::Leftovers(_));
         let kept = self.entries.iter().filter(is_kept);
         let left_earlier = kept.map(|entry| entry.effect.item.to_string()).collect();
-        Origins { left_earlier, approved: BTreeSet::new(), ..self.origins }
+        Origins { left_earlier, approved: BTreeSet::new(), is_revert: false, ..self.origins }
+    }
+
+    /// That of the items which the current document lacks.
+    pub(super) fn occasion(&self) -> Occasion {
+        if self.origins.is_revert { Occasion::Return } else { Occasion::Edit }
+    }
+
+    /// A file that leaves a former document since its access has ended must not return as the host had it.
+    pub(in crate::apply) fn end_access_of(&mut self, withheld: &Withheld) {
+        let subjects = withheld.subjects();
+        for entry in &mut self.entries {
+            if entry.effect.item.path().is_some_and(|path| subjects.contains(path)) {
+                entry.occasion = Occasion::Edit;
+            }
+        }
     }
 
     pub(super) fn add(&mut self, entry: Entry) {
@@ -389,11 +405,16 @@ impl Transition<'_> {
 impl Entry {
     /// It is to be undone.
     pub(super) fn due(effect: Effect, recipe: Option<String>) -> Self {
-        Self { effect, recipe, reason: None, is_shared: false, is_for_data: false }
+        Self { effect, recipe, reason: None, is_shared: false, is_for_data: false, occasion: Occasion::Edit }
     }
 
     pub(super) fn kept_for(reason: &str, effect: Effect, recipe: Option<String>) -> Self {
-        Self { effect, recipe, reason: Some(reason.to_owned()), is_shared: false, is_for_data: false }
+        Self { reason: Some(reason.to_owned()), ..Self::due(effect, recipe) }
+    }
+
+    /// With the occasion on which it has left. A host that leaves gets back all that it had.
+    pub(super) fn undoer<'a>(&self, undoer: &Undoer<'a>) -> Undoer<'a> {
+        if undoer.occasion == Occasion::Return { *undoer } else { Undoer { occasion: self.occasion, ..*undoer } }
     }
 
     pub(super) fn kept(&self, reason: &str) -> Kept {

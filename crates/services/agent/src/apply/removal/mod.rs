@@ -35,6 +35,7 @@ use super::step_runner::{Stop, Worker};
 use super::steps::StepError;
 use super::steps::kinds::copy::{self, departure::Extent};
 use super::steps::kinds::paths::lines::LineFiles;
+use super::steps::undo::takeover::Occasion;
 use super::steps::undo::{Assessment, Undoer};
 use super::{Applier, ApplyRefusal, Shared};
 
@@ -204,9 +205,9 @@ impl List {
             self.keep_own_group(&entry.effect, entry.recipe.clone());
         }
         self.write(undoer.folder).map_err(StepError::Journal)?;
-        for (item, (_, outcome)) in decided {
+        for (item, (entry, outcome)) in decided {
             if outcome.reason.is_none() {
-                undoer.forget(item).await?;
+                entry.undoer(undoer).forget(item).await?;
             }
         }
         undoer.trim_copies();
@@ -221,6 +222,7 @@ impl List {
         cause: Cause,
         files: &mut LineFiles,
     ) -> Result<Option<Outcome>, StepError> {
+        let undoer = &entry.undoer(undoer);
         undoer.require_record_of_rights(&entry.effect.item)?;
         let assessment = undoer.assess_with(&entry.effect, files);
         // It may look edited until a host that has written it later has undone its version.
@@ -240,7 +242,7 @@ impl List {
             Ok(_) if cause == Cause::NamedByUser && entry.effect.item.is_copy() => {
                 (copy::removal::remove(undoer, &entry.effect.item, Extent::All).await?, true)
             }
-            Ok(Assessment::Undo(_) | Assessment::OnRequest(_) | Assessment::Shared) => {
+            Ok(Assessment::Undo(_) | Assessment::TakeOut(_) | Assessment::OnRequest(_) | Assessment::Shared) => {
                 match undoer.undo_with(&entry.effect, files).await {
                     Err(error) if is_read_only(&error) && entry.effect.item.path().is_some() => {
                         (Some(READ_ONLY), false)
@@ -260,8 +262,7 @@ impl List {
         let Item::Setting { user, field: AccountField::PrimaryGroup } = &undone.item else { return };
         let item = Item::Creation { user: user.clone(), uid: None, others: String::new() };
         let effect = Effect { item, step: undone.step.clone(), value: None };
-        let reason = Some("files may belong to its group".to_owned());
-        self.add(Entry { effect, recipe, reason, is_shared: false, is_for_data: false });
+        self.add(Entry::kept_for("files may belong to its group", effect, recipe));
     }
 
     /// The homes that are kept, and whether the effects of commands are.
@@ -303,7 +304,7 @@ fn is_read_only(error: &StepError) -> bool {
 
 impl Shared {
     pub(super) fn undoer<'a>(&'a self, wanted: &'a [Step]) -> Undoer<'a> {
-        Undoer { machine: &self.machine, folder: &self.folder, wanted }
+        Undoer { machine: &self.machine, folder: &self.folder, wanted, occasion: Occasion::Edit }
     }
 
     /// Examines the kept items again, for the node's status. May block.
@@ -413,7 +414,8 @@ impl Worker {
             item @ Item::UnitState(_) => !wanted.contains(item),
             item if wanted.contains(item) => false,
             item => {
-                let is_gone = matches!(undoer.assess_with(&entry.effect, &mut files), Ok(Assessment::Gone));
+                let is_gone =
+                    matches!(entry.undoer(&undoer).assess_with(&entry.effect, &mut files), Ok(Assessment::Gone));
                 gone.extend(is_gone.then(|| item.clone()));
                 !is_gone
             }

@@ -19,6 +19,7 @@ impl List {
             let may_close = matches!(entry.effect.item, Item::Port(_))
                 && entry.reason.is_none()
                 && removals.iter().any(|removal| removal.interrupts_work);
+            let undoer = &entry.undoer(undoer);
             match (undoer.assess_with(&entry.effect, &mut files), &entry.reason) {
                 (Ok(Assessment::Gone | Assessment::WithFolder), _) => {}
                 _ if may_close => {}
@@ -32,11 +33,17 @@ impl List {
                     removals.push(removal(&entry.effect.item, outlook.effect.as_deref().unwrap_or(effect)));
                     kept.extend(outlook.kept.map(|reason| entry.kept(&reason)));
                 }
+                (Ok(Assessment::TakeOut(effect)), None) => {
+                    let outlook = outlook(undoer, &entry);
+                    let effect = outlook.as_ref().and_then(|outlook| outlook.effect.as_deref()).unwrap_or(effect);
+                    removals.push(Removal { interrupts_work: true, ..removal(&entry.effect.item, effect) });
+                    kept.extend(outlook.and_then(|outlook| outlook.kept).map(|reason| entry.kept(&reason)));
+                }
                 (Ok(Assessment::OnRequest(reason)), _) if let Some(outlook) = outlook(undoer, &entry) => {
                     kept.push(entry.kept(outlook.kept.as_deref().unwrap_or(reason)));
                 }
                 (Ok(Assessment::Undo(effect)), None) => removals.push(removal(&entry.effect.item, effect)),
-                (Ok(Assessment::Undo(_)), Some(reason)) => kept.push(entry.kept(reason)),
+                (Ok(Assessment::Undo(_) | Assessment::TakeOut(_)), Some(reason)) => kept.push(entry.kept(reason)),
                 (Ok(Assessment::OnRequest(reason) | Assessment::Stays(reason)), _) => kept.push(entry.kept(reason)),
                 (Ok(Assessment::Shared), reason) => {
                     let path = entry.effect.item.path().filter(|_| reason.is_none() || entry.is_shared);

@@ -112,7 +112,9 @@ impl List {
                 let counts_edits = is_restored(&watched.named);
                 // The removal reports a record that cannot be read.
                 files.extend(
-                    copy::departure::changing_file(transition.machine, new, watched, counts_edits).ok().flatten(),
+                    copy::departure::changing_file(transition.machine, new, watched, counts_edits, self.occasion())
+                        .ok()
+                        .flatten(),
                 );
             }
             if let Some(cause) = reason_not_to_run(&id, &reaction, old_origins) {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::reserve;
 use crate::apply::removal::List;
 use crate::apply::steps::undo::Assessment;
-use crate::apply::steps::{StepError, has_shared_keys};
+use crate::apply::steps::{StepError, Terms, has_shared_keys};
 use crate::apply::{Applier, ApplyRefusal, Shared, plan};
 use crate::node::records::{self, DamagedRecords, Loss};
 
@@ -90,6 +90,7 @@ impl Shared {
         new: &CloudConfig,
         login: &OwnerLogin,
     ) -> Result<Vec<String>, StepError> {
+        self.machine.set_terms(Terms::new(login.clone(), &new.steps));
         let grants = self.grants();
         let ending = grants.ending(&new.steps)?;
         let mut passwords = ended_passwords(old, &new.steps, new.prunes);
@@ -138,7 +139,7 @@ impl Shared {
             let errors = results.into_iter().filter_map(Result::err);
             problems.extend(errors.map(|error| format!("{user}: {}", error.one_line())));
         }
-        grants.revoke_others(&new.steps, &spared, login).await?;
+        grants.revoke_others(&new.steps, &spared).await?;
         marked.and(withheld).map_err(StepError::Journal)?;
         Ok(problems)
     }

@@ -9,15 +9,14 @@ mod sessions;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use muster_api::{OwnerLogin, StepOutcome};
+use muster_api::StepOutcome;
 use muster_cloudinit::{Grant, StepKind};
 
 use super::Shared;
 use super::progress::{Failure, milliseconds};
 use super::removal::List;
 use super::step_runner::{Mode, Stop, Worker};
-use super::steps::undo::Ledger;
-use super::steps::{Grants, StepError, look_up_accounts};
+use super::steps::{Grants, StepError, Terms, look_up_accounts};
 
 /// The name of the step in progress reports; it is not part of the document.
 pub(super) const STEP: &str = "access";
@@ -57,7 +56,7 @@ impl Worker {
         let begun = Instant::now();
         let ends_access = self.shared.grants().ending(&self.document.steps).is_ok_and(|ending| !ending.is_empty());
         let _space = ends_access.then(|| reserve::release(&self.shared.folder));
-        let result = self.shared.grants().revoke_others(&self.document.steps, spared, &self.owner_login()).await;
+        let result = self.shared.grants().revoke_others(&self.document.steps, spared).await;
         let duration_ms = milliseconds(begun.elapsed());
         for warning in self.shared.machine.take_warnings() {
             self.run.warn(format!("{STEP}: {warning}"));
@@ -71,12 +70,17 @@ impl Worker {
         self.require_known_access()
     }
 
-    fn owner_login(&self) -> OwnerLogin {
-        if Ledger::of(&self.shared.machine).is_none() {
-            return OwnerLogin::None;
-        }
-        let name = List::read(&self.shared.folder).ok().and_then(|list| list.login_account().map(str::to_owned));
-        name.map_or(OwnerLogin::Unknown, |name| OwnerLogin::Account { name, key: None })
+    /// Must precede all that may end access.
+    pub(super) fn set_terms(&self) {
+        let machine = &self.shared.machine;
+        // The removals report a list that cannot be read.
+        let origins = List::read(&self.shared.folder).map(List::into_origins).unwrap_or_default();
+        let terms = Terms::of_document(machine, &origins, &self.document.steps);
+        let withheld = origins.is_revert.then(|| self.shared.withheld().unwrap_or_default());
+        machine.set_terms(match withheld {
+            Some(withheld) => terms.for_revert(withheld),
+            None => terms,
+        });
     }
 
     /// A run must not succeed while a damaged record may hide access.

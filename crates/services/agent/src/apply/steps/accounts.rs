@@ -203,7 +203,10 @@ impl Accounts {
             }
         }
         if !user.has_ended && self.shadow.field(name, SHADOW_EXPIRES) == Some(REMOVED_DAY) {
-            self.shadow.set(name, SHADOW_EXPIRES, "");
+            match Ledger::on(&self.machine).record::<String>(&former_expiry_key(name))? {
+                Some(day) => drop(self.shadow.replace(name, SHADOW_EXPIRES, day.as_bytes())),
+                None => self.shadow.set(name, SHADOW_EXPIRES, ""),
+            }
         }
         self.adjust_ageing(name);
         let days = [(SHADOW_INACTIVE, user.inactive_days.map(i64::from)), (SHADOW_EXPIRES, user.expires_day)];
@@ -261,6 +264,11 @@ impl Accounts {
         let first = differences.into_iter().find(|(_, differs)| *differs);
         first.map_or(Ok(()), |(what, _)| Err(StepError::Directory { name: user.name.clone(), what }))
     }
+}
+
+/// The key of the record with the day of expiry that an account of the host had when it left the document.
+pub(super) fn former_expiry_key(user: &str) -> String {
+    format!("expiry of {user}")
 }
 
 /// Days since 1970-01-01, the format in shadow.

@@ -37,6 +37,18 @@ impl<'a> Block<'a> {
         others.flat_map(|line| line.iter().copied()).collect()
     }
 
+    /// The lines outside of the block.
+    pub(super) fn other_lines(&self) -> Vec<u8> {
+        self.replaced(b"")
+    }
+
+    /// The text in which each line outside of the block is replaced by what `edit` returns.
+    pub(super) fn with_other_lines(&self, edit: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
+        let edited = |lines: &[&[u8]]| lines.iter().flat_map(|line| edit(line)).collect::<Vec<u8>>();
+        let inside = self.inside.as_ref().map(|lines| marked(&lines.concat())).unwrap_or_default();
+        [edited(&self.before), inside, edited(&self.after)].concat()
+    }
+
     /// The text with this in place of the block and its markers.
     pub(super) fn replaced(&self, middle: &[u8]) -> Vec<u8> {
         let mut text = self.before.concat();

@@ -17,6 +17,7 @@ use super::content::ContentStore;
 use super::directory::rows::Rows;
 use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
+use super::grants::terms::Terms;
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
 use crate::apply::subprocess::StepLog;
@@ -36,6 +37,8 @@ pub(crate) struct Machine {
     pub(super) last_order: Arc<Mutex<Option<usize>>>,
     /// No step gives these accounts and keys access.
     pub(in crate::apply) barred: Arc<Mutex<Barred>>,
+    /// Those of the run or the revocation in progress.
+    terms: Arc<Mutex<Arc<Terms>>>,
     /// Whether the program only previews it. It is then an existing host, which may have no claim yet.
     pub(in crate::apply) is_without_agent: bool,
     pub(in crate::apply) content: Arc<ContentStore>,
@@ -61,6 +64,7 @@ impl Machine {
             account_files: Arc::default(),
             last_order: Arc::default(),
             barred: Arc::default(),
+            terms: Arc::default(),
             is_without_agent: false,
             warnings: Arc::default(),
             known_units: Arc::default(),
@@ -80,6 +84,14 @@ impl Machine {
             is_without_agent: self.is_without_agent,
             ..Self::new(self.root.clone(), self.node.clone())
         }
+    }
+
+    pub(in crate::apply) fn terms(&self) -> Arc<Terms> {
+        Arc::clone(&self.terms.lock())
+    }
+
+    pub(in crate::apply) fn set_terms(&self, terms: Terms) {
+        *self.terms.lock() = Arc::new(terms);
     }
 
     pub(crate) fn directory(&self) -> Directory<'_> {

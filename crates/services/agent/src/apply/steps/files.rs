@@ -16,6 +16,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
 use super::StepError;
+use super::undo::takeover::SetAside;
 use super::undo::{Edit, Ledger, digest};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::safe_path::{SafePath, set_owner_and_mode};
@@ -120,7 +121,15 @@ pub(super) fn ids(machine: &Machine, owner: &Owner) -> Result<Ids, StepError> {
 
 /// Writes the file as described in the step; returns true if it was different.
 pub(super) fn apply(machine: &Machine, file: &FileStep) -> Result<bool, StepError> {
-    put(machine, &resolve(machine, &file.path)?, &file.content, Access::of(machine, file)?)
+    let path = resolve(machine, &file.path)?;
+    let mut access = Access::of(machine, file)?;
+    if !path.exists()
+        && let Some([mode, user, group]) = SetAside::read(machine)?.last_access(&path)
+    {
+        access.mode = file.mode_if_private(Some(mode)).or(file.mode);
+        access.default = (mode, Ids { user: Some(user), group: Some(group) });
+    }
+    put(machine, &path, &file.content, access)
 }
 
 /// Writes a whole file, so that it can be undone.

@@ -144,7 +144,7 @@ async fn only_the_owners_key_returns_to_a_replaced_file_of_keys() {
     agent.try_document(terms(), &format!("write_files: [{{path: /{keys}, content: ssh-ed25519 AAAAnew}}]")).await;
     assert_eq!(node.read(keys), "ssh-ed25519 AAAAnew");
     assert_eq!(agent.revert().await, TrialStage::Reverted);
-    assert_eq!(node.read(keys), format!("{OWNERS_KEY} laptop\nssh-ed25519 AAAAnew"));
+    assert_eq!(node.read(keys), format!("{OWNERS_KEY} laptop\n"));
     agent.end().await;
 }
 

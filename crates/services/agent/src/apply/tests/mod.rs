@@ -13,6 +13,7 @@ mod reload;
 mod removal;
 mod removal_kills;
 mod streams;
+mod takeover;
 mod tools;
 
 use std::io::Write as _;

@@ -127,7 +127,8 @@ users:
             .prune("write_files: [{path: /job}]\nusers: [old, {name: anna, no_create_home: true, lock_passwd: false}]")
             .await;
 
-        assert_eq!(node.read("list"), "one\n");
+        let is_taken_over = exists(&node.root().join("var/lib/muster-host/claim.json"));
+        assert_eq!(node.read("list"), if is_taken_over { "" } else { "one\n" });
         assert_eq!(fs_err::metadata(node.root().join("job")).unwrap().permissions().mode() & 0o777, 0o644);
         assert!(node.read("etc/passwd").starts_with(theirs) && !node.read("etc/passwd").contains(":27:"));
         let shadow = node.read("etc/shadow");

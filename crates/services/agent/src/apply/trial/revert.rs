@@ -191,6 +191,7 @@ impl Shared {
             request.origins = List::read(&self.folder).map_err(|error| error.to_string())?.origins_for_return();
             request.origins.held.clear();
         }
+        request.origins.is_revert = true;
         let run = loop {
             let turn = self.orders.lock().await;
             let begun = self.return_to(request.clone(), former.done.clone()).await;

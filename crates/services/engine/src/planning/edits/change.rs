@@ -1,7 +1,7 @@
 //! Tells the planner what an edit requires of its machine. Pure.
 
 use muster_cloudinit::edit::NodeEdit;
-use muster_cloudinit::{Grant, GrantKind, StepId};
+use muster_cloudinit::{Grant, StepId};
 use muster_plan::Change;
 
 /// The usual reason for configuring a node again.
@@ -38,13 +38,7 @@ pub(crate) fn change_for(edit: &NodeEdit, edits_in_place: bool) -> Change {
 /// The reason for a change that ends the access of users, if it does.
 pub(crate) fn revocation(grants: &[Grant]) -> Option<String> {
     let users = grants.chunk_by(|one, other| one.user == other.user).map(|own| {
-        let kinds: Vec<String> = own
-            .iter()
-            .map(|grant| match &grant.kind {
-                GrantKind::Account => "account if Muster has created it".to_owned(),
-                kind => kind.to_string(),
-            })
-            .collect();
+        let kinds: Vec<String> = own.iter().map(|grant| grant.kind.to_string()).collect();
         format!("{} ({})", own[0].user, kinds.join(", "))
     });
     let users = users.collect::<Vec<_>>().join(", ");

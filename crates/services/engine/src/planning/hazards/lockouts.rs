@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::Removal;
 use muster_cloudinit::edit::NodeEdit;
-use muster_cloudinit::{AccountField, GrantKind, Item, Lock, Secret, Step, StepKind, Unit, UnitState, User, keys_of};
+use muster_cloudinit::{
+    AccountField, Grant, GrantKind, Item, Lock, Secret, Step, StepKind, Unit, UnitState, User, keys_of,
+};
 use muster_provider::LoginAccount;
 use muster_types::Timestamp;
 use muster_types::shell::quote;
@@ -28,11 +30,17 @@ pub(super) struct Lockouts<'a> {
     edit: &'a NodeEdit,
     applied: &'a [Step],
     steps: &'a [Step],
+    revoked: &'a [Grant],
 }
 
 impl<'a> Lockouts<'a> {
     pub(super) fn of(edit: &'a NodeEdit) -> Self {
-        Self { edit, applied: edit.applied_steps(), steps: &edit.next.steps }
+        Self { edit, applied: edit.applied_steps(), steps: &edit.next.steps, revoked: &edit.access.revoked }
+    }
+
+    /// With what the node says that it would revoke. It leaves the owner's account the groups that the host had given it.
+    pub(super) fn revoking(self, revoked: &'a [Grant]) -> Self {
+        Self { revoked, ..self }
     }
 
     /// Whether any account could be locked out. If not, no log-in is needed to find out which one Muster uses.
@@ -156,7 +164,7 @@ impl<'a> Lockouts<'a> {
     }
 
     fn lost(self, name: &str) -> Vec<GrantKind> {
-        let own = self.edit.access.revoked.iter().filter(|grant| grant.user == name);
+        let own = self.revoked.iter().filter(|grant| grant.user == name);
         own.map(|grant| grant.kind.clone()).collect()
     }
 

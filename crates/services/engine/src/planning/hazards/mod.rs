@@ -19,6 +19,7 @@ use crate::agents::script::{Access, NodeScript};
 use crate::compile::DesiredNode;
 use crate::error::way_around;
 use crate::planning::edits::PlannedEdit;
+use crate::planning::edits::answer::NodePreview;
 use crate::planning::rollout::vpn;
 use crate::{Engine, EngineConfig, EngineError, Prepared};
 
@@ -144,11 +145,12 @@ impl Host<'_> {
     /// Why Muster could no longer log in or use sudo, with hints.
     async fn lockouts(&self) -> Vec<(String, &'static str)> {
         let Self { planned, hosts, settings, .. } = *self;
-        let lockouts = Lockouts::of(&planned.edit);
         // The preview of a host that is added has no removals.
         let preview = planned.answer.preview().filter(|_| !planned.is_new);
         let previewed = preview.map(|preview| preview.reply.removals.as_slice());
         let removals = previewed.unwrap_or_default();
+        let revoked = preview.map_or_else(|| planned.edit.access.revoked.clone(), NodePreview::revoked);
+        let lockouts = Lockouts::of(&planned.edit).revoking(&revoked);
 
         let mut hazards = Vec::new();
         if (lockouts.affects_accounts() || removals.iter().any(|removal| removal.path.is_none()))

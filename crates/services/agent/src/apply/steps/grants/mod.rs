@@ -3,25 +3,25 @@
 //! The list has a line for each grant, which is written before the access is given and removed after it has ended. Plans read it.
 //! A damaged list is rebuilt from the node's document.
 
+mod other_sources;
+pub(super) mod revocation;
 pub(super) mod sudo;
+pub(super) mod terms;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use muster_api::OwnerLogin;
-use muster_cloudinit::{Grant, GrantKind, Step, StepKind, grants, keys_of, managed_grants};
+use muster_api::Notice;
+use muster_cloudinit::{Grant, GrantKind, Item, Step, StepKind, grants, keys_of, managed_grants};
 
-use self::sudo::may_use_sudo;
-use super::account_files::is_usable;
-use super::accounts::{
-    Accounts, NO_PASSWORD, NUMBERS, PASSWD_UID, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today,
-};
+use self::revocation::{Revocation, revoke_keys, revoke_password};
+use super::accounts::{Accounts, NUMBERS, PASSWD_UID};
 use super::context::Machine;
-use super::directory::{look_up, unavailable_directory};
+use super::directory::look_up;
 use super::kinds::users;
-use super::undo::Ledger;
-use super::{StepError, files, grant_list};
+use super::undo::{Ledger, takeover};
+use super::{StepError, grant_list};
 use crate::node::records::{self, DamagedRecords, Loss};
 
 /// The list of a node.
@@ -40,20 +40,45 @@ pub(crate) trait StoredDocument: Sync {
 }
 
 impl Grants<'_> {
-    /// Before these steps run. A membership that somebody else has given is not the cluster's.
+    /// Before these steps run.
     pub(crate) fn add(&self, steps: &[Step]) -> Result<(), StepError> {
-        let (mut known, given) = (self.read()?, given_by(self.machine, steps));
-        if given.is_subset(&known) {
-            return Ok(());
+        let (known, given) = (self.read()?, given_by(self.machine, steps));
+        if given.is_subset(&known) { Ok(()) } else { self.write(&(&known | &given)) }
+    }
+
+    /// What a plan says about the accounts and memberships of these steps that an existing host has already.
+    pub(in crate::apply) fn takeovers(&self, steps: &[Step]) -> Result<Vec<Notice>, StepError> {
+        let new = &given_by(self.machine, steps) - &self.read()?;
+        let Some(ledger) = Ledger::of(self.machine).filter(|_| !new.is_empty()) else { return Ok(Vec::new()) };
+        let accounts = Accounts::load(self.machine)?;
+        let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for Grant { user, kind } in new.into_iter().rev() {
+            let what = match kind {
+                GrantKind::Account if is_local_person(&accounts, &user) && !ledger.has_ever_created_user(&user) => {
+                    "the account".to_owned()
+                }
+                GrantKind::Group(group) if accounts.group.has_member(&group, &user) => {
+                    format!("the membership in {group}")
+                }
+                _ => continue,
+            };
+            found.entry(user).or_default().push(what);
         }
-        let (accounts, ledger) = (Accounts::load(self.machine)?, Ledger::of(self.machine));
-        known.extend(given.into_iter().filter(|Grant { user, kind }| match kind {
-            GrantKind::Group(group) if accounts.group.has_member(group, user) => {
-                ledger.as_ref().is_some_and(|ledger| ledger.has_added_member(group, user))
-            }
-            _ => true,
-        }));
-        self.write(&known)
+        Ok(found.into_iter().map(|(user, parts)| takeover::notice(&Item::User(user), &parts.join(", "))).collect())
+    }
+
+    /// The access that these steps would end, and what a plan has to say about that and about what stays.
+    pub(in crate::apply) fn predict(&self, steps: &[Step]) -> Result<(Vec<Grant>, Vec<Notice>), StepError> {
+        let ending = self.ending(steps)?;
+        let revocation = Revocation::new(self.machine, &ending);
+        let (mut ended, mut notices) = (Vec::new(), Vec::new());
+        for grant in &ending {
+            // The run reports what cannot be looked up.
+            let (ends, notice) = revocation.predict(grant).unwrap_or((true, None));
+            ended.extend(ends.then(|| grant.clone()));
+            notices.extend(notice);
+        }
+        Ok((ended, notices))
     }
 
     pub(in crate::apply) fn holders(&self) -> Result<BTreeSet<String>, StepError> {
@@ -81,24 +106,28 @@ impl Grants<'_> {
         &self,
         steps: &[Step],
         spared: &[String],
-        login: &OwnerLogin,
     ) -> Result<Vec<Grant>, StepError> {
-        let (known, given) = (self.read()?, grants(steps));
+        let (known, given) = (self.read()?, given_by(self.machine, steps));
         let (mut kept, mut ended, mut failure) = (BTreeSet::new(), Vec::new(), None);
         let ending = self.ending(steps)?;
-        let revocation = Revocation { machine: self.machine, steps, ending: &ending, login };
+        let revocation = Revocation::new(self.machine, &ending);
         for grant in known.iter().cloned() {
             if spared.contains(&grant.user) {
                 kept.insert(grant);
-            } else if ending.binary_search(&grant).is_err() {
+                continue;
+            }
+            if ending.binary_search(&grant).is_err() {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
-            } else if let Err(error) = revocation.revoke(&grant).await {
-                let Grant { user, kind } = grant.clone();
-                failure.get_or_insert(StepError::Revoke { user, kind, reason: error.one_line() });
-                kept.insert(grant);
-            } else {
-                ended.push(grant);
+                continue;
+            }
+            match revocation.revoke(&grant).await {
+                Ok(has_ended) => ended.extend(has_ended.then_some(grant)),
+                Err(error) => {
+                    let Grant { user, kind } = grant.clone();
+                    failure.get_or_insert(StepError::Revoke { user, kind, reason: error.one_line() });
+                    kept.insert(grant);
+                }
             }
         }
         if kept != known {
@@ -129,7 +158,7 @@ impl Grants<'_> {
     ) -> Result<(), StepError> {
         look_up(self.machine, vec![user.to_owned()], Vec::new()).await;
         if self.machine.directory().user(user)?.is_none() {
-            return revoke_keys(self.machine, user).await;
+            return revoke_keys(self.machine, user).await.map(drop);
         }
         let wanted = keys_of(steps, user).cloned();
         users::restrict_keys(self.machine, user, &wanted.collect::<Vec<_>>(), needed)
@@ -144,10 +173,11 @@ impl Grants<'_> {
     }
 
     /// The accounts that expire when the host leaves its cluster. It must be asked while they still have their rights.
-    pub(in crate::apply) fn leaving_accounts(&self, login: &OwnerLogin) -> Result<Vec<String>, StepError> {
-        let revocation = Revocation { machine: self.machine, steps: &[], ending: &[], login };
+    pub(in crate::apply) fn leaving_accounts(&self) -> Result<Vec<String>, StepError> {
+        let (ledger, terms) = (Ledger::on(self.machine), self.machine.terms());
         let accounts = self.ending(&[])?.into_iter().filter(|grant| grant.kind == GrantKind::Account);
-        Ok(accounts.map(|grant| grant.user).filter(|user| revocation.exemption(user).is_none()).collect())
+        let created = accounts.map(|grant| grant.user).filter(|user| ledger.has_ever_created_user(user));
+        Ok(created.filter(|user| !terms.may_be_owner(self.machine, user)).collect())
     }
 
     pub(in crate::apply) async fn end_password(&self, user: &str) -> Result<(), StepError> {
@@ -173,7 +203,7 @@ impl Grants<'_> {
     }
 
     fn rebuild(&self, mut list: BTreeSet<Grant>) -> io::Result<BTreeSet<Grant>> {
-        list.extend(possibly_given(self.machine, self.document.given_access()).map_err(io::Error::other)?);
+        list.extend(self.document.given_access());
         if !list.is_empty() || self.path.exists() {
             self.write(&list).map_err(io::Error::other)?;
         }
@@ -186,134 +216,26 @@ impl Grants<'_> {
     }
 }
 
-/// Leaves out the memberships that an existing host had before, from the grants of a document that has been applied.
-pub(crate) fn possibly_given(machine: &Machine, mut grants: BTreeSet<Grant>) -> Result<BTreeSet<Grant>, StepError> {
-    let Some(ledger) = Ledger::of(machine).filter(|_| !grants.is_empty()) else { return Ok(grants) };
-    let accounts = Accounts::load(machine)?;
-    grants.retain(|Grant { user, kind }| match kind {
-        GrantKind::Group(group) if accounts.group.has_member(group, user) => ledger.has_added_member(group, user),
-        _ => true,
-    });
-    Ok(grants)
-}
-
-/// What the steps give on this node. An account that the machine had before is the cluster's only if its step says so.
+/// What the steps give on this node. An account that the machine had before is the cluster's unless its step says otherwise.
 pub(crate) fn given_by(machine: &Machine, steps: &[Step]) -> BTreeSet<Grant> {
-    let (ledger, accounts) = (Ledger::on(machine), Accounts::load(machine));
     let is_foreign = |name: &str| {
-        !ledger.has_ever_created_user(name)
-            && accounts.as_ref().is_ok_and(|accounts| accounts.passwd.row(name).is_some())
+        !Ledger::on(machine).has_ever_created_user(name)
+            && Accounts::load(machine).is_ok_and(|accounts| accounts.passwd.row(name).is_some())
     };
     let mut given = grants(steps);
-    let claimed: BTreeSet<&String> = claimed_accounts(steps).collect();
-    given.retain(|Grant { user, kind }| *kind != GrantKind::Account || !is_foreign(user) || claimed.contains(user));
+    for step in steps {
+        if let StepKind::User(user) = &step.kind
+            && !user.expires_on_removal
+            && is_foreign(&user.name)
+        {
+            given.remove(&Grant { user: user.name.clone(), kind: GrantKind::Account });
+        }
+    }
     given
-}
-
-fn claimed_accounts(steps: &[Step]) -> impl Iterator<Item = &String> {
-    steps.iter().filter_map(|step| match &step.kind {
-        StepKind::User(user) if user.expires_on_removal => Some(&user.name),
-        _ => None,
-    })
 }
 
 /// Neither a system account, nor one of a directory.
 fn is_local_person(accounts: &Accounts, name: &str) -> bool {
     let uid = accounts.passwd.field(name, PASSWD_UID).and_then(|uid| uid.parse::<u32>().ok());
     uid.is_some_and(|uid| uid >= *NUMBERS.start())
-}
-
-/// The end of the access that these steps no longer give.
-struct Revocation<'a> {
-    machine: &'a Machine,
-    steps: &'a [Step],
-    ending: &'a [Grant],
-    login: &'a OwnerLogin,
-}
-
-impl Revocation<'_> {
-    async fn revoke(&self, Grant { user, kind }: &Grant) -> Result<(), StepError> {
-        let machine = self.machine;
-        match kind {
-            GrantKind::Keys => {
-                revoke_keys(machine, user).await?;
-                let expires =
-                    self.ending.binary_search(&Grant { user: user.clone(), kind: GrantKind::Account }).is_ok();
-                if expires { Ok(()) } else { users::warn_of_other_keys(machine, user) }
-            }
-            GrantKind::Sudo if files::read(&users::sudo_file(machine, user))?.is_none() => Ok(()),
-            GrantKind::Sudo => users::remove_sudo_file(machine, user),
-            GrantKind::Password => revoke_password(machine, user).await,
-            GrantKind::Account => match self.exemption(user) {
-                Some(exemption) => {
-                    machine.warn(format!("{user} can still log in, since {exemption}"));
-                    Ok(())
-                }
-                None => expire(machine, user).await,
-            },
-            GrantKind::Group(group) => {
-                let _lock = lock(machine).await?;
-                let mut accounts = Accounts::load(machine)?;
-                accounts.remove_member(group, user);
-                accounts.save()?;
-                Ledger::on(machine).forget_member(group, user)
-            }
-        }
-    }
-
-    /// Why an account that has left does not expire.
-    fn exemption(&self, user: &str) -> Option<&'static str> {
-        let may_be_owner = match self.login {
-            OwnerLogin::None => false,
-            OwnerLogin::Account { name, .. } => name == user,
-            OwnerLogin::Unknown => may_use_sudo(self.machine, user),
-        };
-        let is_foreign = Ledger::of(self.machine).is_some_and(|ledger| !ledger.has_ever_created_user(user));
-        if may_be_owner {
-            Some("the account may use sudo, and Muster may log in with it")
-        } else if is_foreign && claimed_accounts(self.steps).next().is_none() {
-            Some("the host had the account before, and the cluster has no users there any more")
-        } else {
-            None
-        }
-    }
-}
-
-pub(in crate::apply) async fn expire(machine: &Machine, user: &str) -> Result<(), StepError> {
-    let _lock = lock(machine).await?;
-    let mut accounts = Accounts::load(machine)?;
-    let day = accounts.shadow.field(user, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());
-    if day.is_none_or(|day| day < 0 || day > today()) {
-        accounts.ensure_shadow(user);
-        accounts.shadow.set(user, SHADOW_EXPIRES, REMOVED_DAY);
-    }
-    accounts.save()
-}
-
-async fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
-    look_up(machine, vec![user.to_owned()], Vec::new()).await;
-    if machine.directory().user(user)?.is_some() {
-        return users::revoke_keys(machine, user);
-    }
-    if let Some(service) = unavailable_directory(machine).await {
-        let reason = format!("the directory `{service}` does not answer");
-        return Err(StepError::Lookup { name: user.to_owned(), reason });
-    }
-    machine.warn(format!("the user {user} no longer exists; if its home does, the cluster's keys are still there"));
-    Ok(())
-}
-
-/// An account that an existing host had before gets its earlier password back, unless somebody has set another one since.
-async fn revoke_password(machine: &Machine, user: &str) -> Result<(), StepError> {
-    let _lock = lock(machine).await?;
-    let mut accounts = Accounts::load(machine)?;
-    if !accounts.shadow.bytes(user, SHADOW_HASH).is_some_and(is_usable) {
-        return Ok(());
-    }
-    if let Some(ledger) = Ledger::of(machine).filter(|ledger| !ledger.has_created_user(user)) {
-        return ledger.undo_password(user);
-    }
-    accounts.shadow.replace(user, SHADOW_HASH, NO_PASSWORD);
-    accounts.end_forced_change(user);
-    accounts.save()
 }

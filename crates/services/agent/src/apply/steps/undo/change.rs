@@ -1,5 +1,6 @@
 //! Defines the stored records of changes. Later versions must be able to read them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -91,8 +92,14 @@ pub(crate) struct FileChange {
     pub(crate) original: Option<(String, SystemTime)>,
     /// If all content was replaced: the digests of what was written. The original then has a backup.
     pub(crate) written: Option<Vec<String>>,
-    /// It had the cluster's content already, probably from another node.
+    /// It had the cluster's content already: from the host, or on a shared file system from another node.
     pub(crate) found_written: bool,
+    /// It had that content apart from comments, or another record has said that it is taken over.
+    #[serde(default)]
+    pub(crate) found_similar: bool,
+    /// The digests of all keys, rules and logins that the cluster has ever written to it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) declared_rights: BTreeSet<String>,
     /// The cluster has written it without recording what was there.
     #[serde(default)]
     pub(crate) is_origin_unknown: bool,

@@ -1,17 +1,20 @@
 //! Records and undoes changes of files, folders and links.
 
+use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
+use muster_cloudinit::{rights_in, without_rights};
 use nix::fcntl::OFlag;
 
 use super::change::{Addition, Change, FileChange, LinkValue, Setting, digest, link_key, remember};
 use super::file_systems::FileSystems;
 use super::file_user::FileUser;
 use super::ledger::Ledger;
+use super::takeover::have_same_settings;
 use crate::apply::steps::StepError;
 use crate::apply::steps::blocks::{Block, has_any, marked};
 use crate::apply::steps::files::{Access, Ids, read_at_most, resolve, write};
@@ -98,6 +101,20 @@ impl FileChange {
 
     pub(super) fn is_written(&self, content: &[u8]) -> bool {
         self.written.as_ref().is_some_and(|written| written.contains(&digest(content)))
+    }
+
+    /// Whether the host had the file as the cluster then declared it.
+    pub(crate) fn is_taken_over(&self) -> bool {
+        self.original.is_some() && (self.found_written || self.found_similar)
+    }
+
+    /// The mode, user and group of the file without the changes of the cluster.
+    pub(super) fn former_access(&self, found: &Found) -> [u32; 3] {
+        let mut access = found.access();
+        for (value, setting) in access.iter_mut().zip(&self.access) {
+            *value = setting.as_ref().and_then(|setting| setting.undone(value).copied()).unwrap_or(*value);
+        }
+        access
     }
 
     /// Whether undoing it deletes the file.
@@ -195,6 +212,7 @@ impl Ledger<'_> {
             Edit::Whole(content) => {
                 found.iter().try_for_each(|found| self.keep_content(&mut file, found, content))?;
                 remember(file.written.get_or_insert_default(), digest(content));
+                file.declared_rights.extend(rights_in(&self.machine.path_on_node(path), content));
                 (file.block, file.additions) = (None, Vec::new());
             }
             Edit::Append(content)
@@ -219,6 +237,7 @@ impl Ledger<'_> {
         let (theirs, _) = file.without_edits(&found.content, false);
         if file.written.is_none() && (file.original.is_some() || !theirs.is_empty()) {
             file.found_written = theirs == content;
+            file.found_similar = have_same_settings(&theirs, content);
             file.is_of_package = is_shipped(self.machine, &file.path, &theirs);
             file.original = Some((digest(&theirs), found.as_original().1));
             return self.put_backup(&file.key(), &theirs);
@@ -258,6 +277,19 @@ impl Ledger<'_> {
             return Ok(None);
         }
         Ok(Some(self.backup(&file.key())?).filter(|backup| file.is_original(backup)))
+    }
+
+    /// The rights of a file that the cluster has taken over, as the host had it.
+    pub(super) fn rights_taken_over(&self, file: &FileChange) -> BTreeSet<String> {
+        let original = self.original_of(file).ok().flatten().filter(|_| file.is_taken_over());
+        rights_in(&self.machine.path_on_node(&file.path), &original.unwrap_or_default())
+    }
+
+    /// The `original` of a file without the rights that the cluster has declared, and that its `current` content lacks.
+    fn without_ended_rights(&self, file: &FileChange, original: &[u8], current: &[u8]) -> Vec<u8> {
+        let path = self.machine.path_on_node(&file.path);
+        let declared = &file.declared_rights | &self.rights_taken_over(file);
+        without_rights(&path, original, &(&declared - &rights_in(&path, current)))
     }
 
     /// The newest addition has taken the place of the one with this digest.
@@ -317,17 +349,18 @@ impl Ledger<'_> {
         if file.original.is_none() && !is_changed && (is_written || content.is_empty()) {
             return spot.folder.remove(&spot.name).map(|()| None).map_err(StepError::write(path));
         }
+        let mut has_lost_rights = false;
         if is_written && !(is_shared && file.found_written) {
-            content = self.backup(&file.key())?;
-            if !file.is_original(&content) {
+            let original = self.backup(&file.key())?;
+            if !file.is_original(&original) {
                 return Ok(Some("the backup of its earlier content is damaged"));
             }
+            content = self.without_ended_rights(file, &original, &content);
+            has_lost_rights = content != original;
         }
         // What remains of the cluster's content may be secret.
         if !is_changed && (is_intact || file.is_original(&content)) {
-            for (value, setting) in access.iter_mut().zip(&file.access) {
-                *value = setting.as_ref().and_then(|setting| setting.undone(value).copied()).unwrap_or(*value);
-            }
+            access = file.former_access(&found);
         }
         let ids = Ids { user: Some(access[1]), group: Some(access[2]) };
         if write(self.machine, path, &content, (access[0], ids))?
@@ -335,6 +368,12 @@ impl Ledger<'_> {
             && let Some(opened) = spot.change(OFlag::O_RDONLY)?
         {
             opened.set_modified(*time).map_err(StepError::write(path))?;
+        }
+        if has_lost_rights {
+            // This is the host's version from now on.
+            let original = file.original.as_ref().map(|(_, time)| (digest(&content), *time));
+            self.put_backup(&file.key(), &content)?;
+            self.put(Change::File(Box::new(FileChange { original, ..file.clone() })))?;
         }
         let was_there = file.found_written || file.additions.iter().any(|addition| addition.copies > 0);
         Ok(match () {

@@ -18,6 +18,7 @@ mod originals;
 mod records;
 mod restore;
 mod system;
+pub(crate) mod takeover;
 mod targets;
 mod units;
 

@@ -9,6 +9,7 @@ use super::file_systems::FileSystems;
 use super::files::{undo_folder, undo_link};
 use super::ledger::Ledger;
 use super::system::{run, systemctl};
+use super::takeover::SetAside;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::kinds::copy;
 use crate::apply::steps::{StepError, accounts};
@@ -74,6 +75,12 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
             None => {}
         }
     }
+    let set_aside = SetAside::read(machine)?;
+    let set_aside = set_aside.restore(machine, |path| shared != SharedFiles::Undo && systems.is_shared(path))?;
+    for (path, reason) in &set_aside {
+        let text = reason.as_ref().map(|reason| format!("{}: {reason}", path.display()));
+        restored.remaining.extend(text.map(|text| Remaining { path: Some(path.clone()), text }));
+    }
     // Last, because the password for `sudo` may change, and a repetition after an error needs it.
     if changes.iter().any(|change| matches!(change, Change::Field { .. } | Change::Member { .. })) {
         let _lock = accounts::lock(machine).await?;
@@ -82,7 +89,8 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
     let damaged = ledger.damaged_records();
     let lost = damaged.list().map_err(StepError::read(damaged.folder()))?.len();
     restored.note((lost > 0).then(|| format!("the changes whose records were damaged ({lost})")));
-    let paths: Vec<&Path> = changes.iter().filter_map(Change::path).collect();
+    let paths: Vec<&Path> =
+        changes.iter().filter_map(Change::path).chain(set_aside.keys().map(PathBuf::as_path)).collect();
     reload_daemons(machine, &paths).await;
     Ok(Some(restored))
 }

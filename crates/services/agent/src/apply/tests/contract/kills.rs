@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{EMPTY, Host, Tree, chosen_samples, send_content};
+use super::{EMPTY, Host, Tree, chosen_samples, send_content, taken_over};
 use crate::apply::tests::agent_in;
 
 /// Names the folder of the node in the process that is stopped.
@@ -38,7 +38,11 @@ async fn continue_from_each_write() {
         muster_testkit::skipped("strace is not installed; `cargo xtask setup` installs it");
     }
     for (kind, sample) in chosen_samples() {
-        for host in Host::both(kind, &sample) {
+        let mut hosts = Host::both(kind, &sample);
+        if taken_over::KINDS.contains(&kind) {
+            hosts.push(Host::with_the_same(kind, &sample).await);
+        }
+        for host in hosts {
             let folder = host.node.folder.path();
             let states = states_after_writes(&host);
             // Writes of two threads can share one stop.
@@ -52,11 +56,19 @@ async fn continue_from_each_write() {
                 if let Some(resumed) = agent.applier.shared.current() {
                     resumed.finished().await;
                 }
-                if let Some(version) = host.documents.iter().position(|document| *document == current) {
+                let version = host.documents.iter().position(|document| *document == current);
+                if version.is_some() {
                     host.apply(&agent, &current, &when).await;
-                    host.assert_has(&agent, version, &when).await;
                 }
-                host.remove(&agent, &when).await;
+                if host.same.is_some() {
+                    host.apply(&agent, EMPTY, &when).await;
+                    host.leave(&agent, &when).await;
+                } else {
+                    if let Some(version) = version {
+                        host.assert_has(&agent, version, &when).await;
+                    }
+                    host.remove(&agent, &when).await;
+                }
                 agent.end().await;
             }
         }

@@ -4,8 +4,10 @@
 mod kills;
 mod migrations;
 mod software;
+mod taken_over;
 mod tree;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
@@ -17,7 +19,7 @@ use muster_cloudinit::content::Content;
 use muster_types::Redacted;
 
 use self::tree::Tree;
-use super::{Agent, Node, last, request};
+use super::{Agent, Node, last, reported, request};
 use crate::apply::steps::kinds::{Sample, samples};
 
 const EMPTY: &str = "muster: {prune: true}";
@@ -33,6 +35,8 @@ struct Host<'a> {
     node: Node,
     documents: [String; 2],
     before: Tree,
+    /// What another tool has left, if that is the result of the first document.
+    same: Option<Tree>,
 }
 
 #[tokio::test]
@@ -105,17 +109,14 @@ impl<'a> Host<'a> {
             let at = ["steps:", "reload:", "absent:"].iter().find_map(|key| text.find(key)).unwrap_or(text.len());
             format!("{{muster: {{prune: true, version: 2, {}}}, {}}}", &text[at..], &text[..at])
         });
-        Self { name, sample, before: Tree::read(&node.root()), node, documents }
+        Self { name, sample, before: Tree::read(&node.root()), same: None, node, documents }
     }
 
     async fn change_to(&self, agent: &Agent, version: usize) {
         let name = &self.name;
         let text = &self.documents[version];
         let document = || Redacted::new(text.clone());
-        let manifests = || {
-            let pieces = content(&self.node.root()).into_iter().filter(|piece| piece.bytes.starts_with(b"muster-tree"));
-            pieces.map(|piece| (piece.hash, STANDARD.encode(piece.bytes))).collect()
-        };
+        let manifests = || manifests(&self.node.root());
         let preview = async || {
             agent
                 .applier
@@ -159,7 +160,10 @@ impl<'a> Host<'a> {
 
     async fn apply(&self, agent: &Agent, document: &str, when: &str) {
         send_content(agent, &self.node.root()).await;
-        let events = agent.apply(document).await;
+        let mut order = request(1, document);
+        // Otherwise root would keep the keys that the host has given it.
+        order.origins.login_account = Some("ops".to_owned());
+        let events = reported(agent.applier.apply(order).await.unwrap()).await;
         assert!(last(&events).starts_with("Done"), "{} {when}: {events:#?}", self.name);
     }
 
@@ -199,6 +203,11 @@ fn content(root: &Path) -> Vec<Piece> {
     };
     let files = fs_err::read_dir(root.join("content")).into_iter().flatten();
     files.map(|file| piece(fs_err::read(file.unwrap().path()).unwrap())).collect()
+}
+
+fn manifests(root: &Path) -> BTreeMap<String, String> {
+    let pieces = content(root).into_iter().filter(|piece| piece.bytes.starts_with(b"muster-tree"));
+    pieces.map(|piece| (piece.hash, STANDARD.encode(piece.bytes))).collect()
 }
 
 /// As the owner does before each document.

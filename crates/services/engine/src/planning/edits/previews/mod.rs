@@ -20,8 +20,9 @@ use crate::config::EngineConfig;
 use crate::content::Contents;
 use crate::desired_state::DesiredState;
 use crate::inspect::protection::origins;
+use crate::inspect::way_in::WayIn;
 use crate::planning::edits::answer::{Answer, NodePreview};
-use crate::planning::edits::change::revocation;
+use crate::planning::edits::change::{CHANGED, revocation};
 use crate::planning::edits::{Edits, PlannedEdit};
 use crate::planning::prepared::Prepared;
 
@@ -81,7 +82,7 @@ impl Previewer<'_> {
 
     async fn ask_agent(self, node: &DesiredNode, planned: &PlannedEdit) -> Answer {
         let Some(link) = self.agents.get(&node.name) else { return Answer::Unasked };
-        let question = match self.question(node, planned) {
+        let question = match self.question(node, planned).await {
             Ok(question) => question,
             Err(cause) => return Answer::Unknown { cause },
         };
@@ -108,7 +109,7 @@ impl Previewer<'_> {
         node: &DesiredNode,
         planned: &PlannedEdit,
     ) -> Result<Answer, String> {
-        let Question { document, request, limit } = self.question(node, planned)?;
+        let Question { document, request, limit } = self.question(node, planned).await?;
         let observations = Vec::from_iter(planned.is_new.then(|| observation(&document, &request.manifests)));
         let limit = if planned.is_new { limit * 2 } else { limit };
         let mut reply = program.ask(&HostRequest { preview: Some(request), observations }, limit).await?;
@@ -117,12 +118,14 @@ impl Previewer<'_> {
     }
 
     /// About the document that the run would send.
-    fn question(self, node: &DesiredNode, planned: &PlannedEdit) -> Result<Question, String> {
+    async fn question(self, node: &DesiredNode, planned: &PlannedEdit) -> Result<Question, String> {
         let Prepared { observation, replies, .. } = self.prepared;
         let (rendered, edit) = planned.without_guesses().unwrap_or((&planned.rendered, &planned.edit));
         let record = observation.records.get(&node.name).filter(|_| !planned.is_new);
         let mut origins = origins(record, node, rendered);
         origins.is_earlier = self.desired_state.is_rollback();
+        let former = (!edit.has_unknown_past()).then(|| edit.applied_steps());
+        Box::pin(WayIn::for_edit(self.config, node, former, &edit.next.steps)).await.add_to(&mut origins);
 
         // Its record may be older than its document, after a killed run or a restore.
         let config = replies.get(&node.name).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
@@ -189,6 +192,8 @@ pub(crate) fn correct(edits: &Edits, all_facts: &mut BTreeMap<NodeName, Facts>) 
         steps.clone_from(&preview.reply.steps);
         if let Some(revokes) = revocation(&preview.revoked()) {
             *reason = revokes;
+        } else if edits.of(node).is_some_and(|planned| !planned.edit.access.revoked.is_empty()) {
+            CHANGED.clone_into(reason);
         }
         if !preview.reply.abandoned.is_empty() {
             let commands = preview.reply.abandoned.join(", ");

@@ -69,7 +69,15 @@ impl<'a> Claims<'a> {
         self.files.get(path.as_os_str()).map(|&(step, file)| Claim::File(step, file))
     }
 
-    /// The same, if that step can continue this recorded entry. Otherwise the entry has left the document.
+    pub(super) fn wants_no_folder_at(&self, path: &Path) -> bool {
+        match self.of(path) {
+            Some(Claim::Copy(_, wanted)) => wanted.kind != Kind::Folder,
+            Some(Claim::File(..)) => true,
+            Some(Claim::Unknown) | None => false,
+        }
+    }
+
+    /// The step that wants a path, if it can continue this recorded entry. Otherwise the entry has left the document.
     pub(super) fn of_entry(&self, path: &Path, entry: &Entry) -> Option<Claim<'a>> {
         let fits_ledger = |kind: &Kind| matches!(kind, Kind::File(content) if content.size <= FILE_BYTES_MAX);
         self.of(path).filter(|claim| match claim {

@@ -9,7 +9,8 @@ use muster_cloudinit::{Item, Step, StepKind, WatchedTree};
 use super::claims::{Claim, Claims, concerns};
 use super::record::{Entry, Kind, Origin, Recorded, Standing, look};
 use crate::apply::steps::kinds::software::installed::Name;
-use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::undo::takeover::{Occasion, PackageFiles, Verdict};
+use crate::apply::steps::undo::{Ledger, Undoer};
 use crate::apply::steps::{Machine, StepError};
 
 pub(in crate::apply) const NOT_PRUNED: &str = "it left the file while `prune` was off";
@@ -32,6 +33,8 @@ pub(super) enum Fate {
     Gone,
     /// It is deleted, or its original returns.
     Undone { is_saved: bool },
+    /// The host had the same before. It is deleted, and a copy is kept.
+    TakenOut,
     /// A folder of the cluster, which goes if it is empty by then.
     Emptied,
     /// With the reason.
@@ -47,7 +50,12 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    pub(super) fn new(recorded: Recorded, steps: &[Step], extent: Extent) -> Result<Self, StepError> {
+    pub(super) fn new(
+        recorded: Recorded,
+        steps: &[Step],
+        extent: Extent,
+        occasion: Occasion,
+    ) -> Result<Self, StepError> {
         let machine = &recorded.machine;
         let path = machine.path_on_node(&recorded.place.path);
         let steps = steps.iter().filter(|step| concerns(step, &path));
@@ -57,13 +65,25 @@ impl Departure {
         };
         let declared: BTreeSet<PathBuf> = steps.clone().filter_map(folder).collect();
 
+        let ends_takeover = occasion.ends_takeover(machine);
+        let packages = PackageFiles::new(machine, &recorded.place.path);
+        let verdict_on = |path: &Path, entry: &Entry| {
+            // A file to which a link of the host leads may be anywhere.
+            if recorded.place.is_tree && entry.target.is_none() {
+                Verdict::of_part(&packages, path)
+            } else {
+                Verdict::of_file(machine, path, false)
+            }
+        };
         let claims = Claims::new(machine, steps);
         let mut fates = Vec::new();
         for (name, entry) in &recorded.record.entries {
             if claims.of_entry(&recorded.named_path(name), entry).is_some() {
                 continue;
             }
-            let fate = if recorded.is_own_folder(name, entry)? {
+            // A folder of the host goes only if a file or link is to take its place.
+            let is_in_way = || recorded.named_path(name).ancestors().any(|path| claims.wants_no_folder_at(path));
+            let fate = if recorded.is_own_folder(name, entry)? || entry.is_folder() && ends_takeover && is_in_way() {
                 if entry.standing == Standing::Kept && extent == Extent::Pruned {
                     Fate::Stays(NOT_PRUNED)
                 } else {
@@ -72,24 +92,47 @@ impl Departure {
             } else if entry.is_folder() {
                 Fate::Gone
             } else {
+                let path = recorded.path_of(name, entry);
                 // A user may have put a link in the place of its folder.
-                fate_of(&recorded.path_of(name, entry), entry, extent).unwrap_or(Fate::Stays("it could not be read"))
+                match fate_of(&path, entry, extent).unwrap_or(Fate::Stays("it could not be read")) {
+                    undone @ Fate::Undone { .. } if ends_takeover && entry.is_taken_over() => {
+                        match verdict_on(&path, entry) {
+                            Verdict::Delete => Fate::TakenOut,
+                            Verdict::Stay(_) if extent == Extent::All => undone,
+                            Verdict::Stay(reason) => Fate::Stays(reason),
+                        }
+                    }
+                    fate => fate,
+                }
             };
             fates.push((name.clone(), fate));
         }
         Ok(Self { recorded, fates, declared })
     }
 
-    pub(super) fn of(machine: &Machine, steps: &[Step], item: &Item, extent: Extent) -> Result<Self, StepError> {
-        Self::new(Recorded::read(machine, item)?, steps, extent)
+    pub(super) fn of(undoer: &Undoer<'_>, item: &Item, extent: Extent) -> Result<Self, StepError> {
+        Self::new(Recorded::read(undoer.machine, item)?, undoer.wanted, extent, undoer.occasion)
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = (&Name, &Entry, Fate)> + Clone {
         self.fates.iter().map(|(name, fate)| (name, &self.recorded.record.entries[name], *fate))
     }
 
+    /// The files and links that are deleted, or whose originals return.
     pub(super) fn undone(&self) -> impl Iterator<Item = (&Name, &Entry)> + Clone {
-        self.entries().filter(|(.., fate)| matches!(fate, Fate::Undone { .. })).map(|(name, entry, _)| (name, entry))
+        let undone = self.entries().filter(|(.., fate)| matches!(fate, Fate::Undone { .. } | Fate::TakenOut));
+        undone.map(|(name, entry, _)| (name, entry))
+    }
+
+    /// Those of them whose originals return.
+    pub(super) fn restored(&self) -> impl Iterator<Item = (&Name, &Entry)> {
+        let undone = self.entries().filter(|(.., fate)| matches!(fate, Fate::Undone { .. }));
+        undone.map(|(name, entry, _)| (name, entry)).filter(|(_, entry)| entry.original().is_some())
+    }
+
+    /// Those of them that the host had.
+    pub(super) fn taken_out(&self) -> impl Iterator<Item = (&Name, &Entry)> {
+        self.entries().filter(|(.., fate)| *fate == Fate::TakenOut).map(|(name, entry, _)| (name, entry))
     }
 
     /// With their reasons. A folder counts only if it is empty, since its files stand for it.
@@ -134,7 +177,8 @@ fn is_empty(folder: &Path) -> bool {
 
 /// Whether entries have left a tree that these steps still have, or that is unknown.
 pub(in crate::apply) fn has_leftovers(machine: &Machine, steps: &[Step], tree: &str) -> bool {
-    let departure = Departure::of(machine, steps, &Item::Leftovers(tree.to_owned()), Extent::Pruned);
+    let recorded = Recorded::read(machine, &Item::Leftovers(tree.to_owned()));
+    let departure = recorded.and_then(|recorded| Departure::new(recorded, steps, Extent::Pruned, Occasion::Return));
     departure.map_or(true, |departure| departure.entries().any(|(_, entry, _)| entry.standing != Standing::Kept))
 }
 
@@ -145,9 +189,10 @@ pub(in crate::apply) fn changing_file(
     steps: &[Step],
     watched: &WatchedTree,
     counts_edits: bool,
+    occasion: Occasion,
 ) -> Result<Option<String>, StepError> {
     let tree = Item::Copy { path: watched.tree.clone(), is_tree: true };
-    let departure = Departure::of(machine, steps, &tree, Extent::Unchanged)?;
+    let departure = Departure::new(Recorded::read(machine, &tree)?, steps, Extent::Unchanged, occasion)?;
     let recorded = &departure.recorded;
     let claims = Claims::new(machine, steps.iter().filter(|step| counts_edits && concerns(step, &watched.tree)));
     let is_edited = |(name, entry): &(&Name, &Entry)| match claims.of(&recorded.named_path(name)) {
@@ -157,6 +202,7 @@ pub(in crate::apply) fn changing_file(
     };
 
     let leaving = departure.undone().filter(|(_, entry)| entry.original().is_none_or(|it| it.kind != entry.kind));
+    let leaving = leaving.chain(departure.taken_out());
     let edited = recorded.record.entries.iter().filter(is_edited);
     let kept = departure.staying().filter(|(_, reason)| *reason == EDITED).map(|(name, _)| name);
     let paths = leaving.chain(edited).map(|(name, _)| name).chain(kept).map(|name| recorded.named_path(name));

@@ -206,6 +206,7 @@ impl Handover {
         let ledger = Ledger::on(&self.machine);
         let mut change = ledger.new_file(&source.path_of(name, entry));
         change.written = Some(hash_of(&entry.kind).into_iter().collect());
+        change.found_similar = entry.is_taken_over();
         match entry.original() {
             Some(original) if source.backup_path(name).exists() => {
                 change.original = hash_of(&original.kind).map(|hash| (hash, original.modified));
@@ -294,6 +295,7 @@ fn entry_of(ledger: &Ledger<'_>, change: &FileChange, left: LeftFile) -> Option<
     Some(Entry {
         named: std::array::from_fn(|at| (left.has_named[at] && found.is_some()).then_some(now[at])),
         stamp: found.as_ref().filter(|_| intact.is_some()).map(Stamp::of),
+        had_version: change.is_taken_over(),
         ..Entry::new(Kind::File(content), origin)
     })
 }

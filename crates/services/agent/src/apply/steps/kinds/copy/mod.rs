@@ -25,7 +25,7 @@ use crate::apply::steps::context::blocking;
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
-use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::undo::{Ledger, takeover};
 use crate::apply::steps::{Applied, Context, Machine, StepError, labels};
 
 /// The most entries that are named after the line for their tree.
@@ -82,7 +82,7 @@ impl Applies for Copied {
                 entry() { printf '%s\0%s\0%s\0' "$@"; }; sum() { echo "$(sha256sum < $1 | cut -c-64) 4"; }
                 { echo muster-tree-1; entry d lib ''; entry f lib/old "$(sum one)"; entry x run "$(sum one)"; } > 1
                 { echo muster-tree-1; entry d empty ''; entry l lib run; entry f run "$(sum two)"; } > 2"#,
-            existing: "mkdir -p srv/d/site; echo theirs > srv/d/site/run; touch srv/d/site/.upload; echo one > srv/tool",
+            existing: "mkdir -p srv/d/site; echo theirs > srv/d/site/run; touch srv/d/site/.upload; echo theirs > srv/tool",
             by_hand: "echo edited > srv/d/site/run; rm srv/d/site/lib",
             probe: "cd srv/d/site && find * && cat run ../../tool && stat -c %a run ../../tool",
             shows: ["lib lib/old run one one 755 750", "empty lib run two two 644 644"],
@@ -127,6 +127,15 @@ impl Survey {
         std::iter::once(whole).chain(files.take(NAMED_MAX).map(difference)).collect()
     }
 
+    /// What a plan says if the host has some of the files by itself.
+    pub(in crate::apply) fn takeover(&self, copy: &Copied) -> Option<Notice> {
+        Ledger::of(&self.recorded.machine)?;
+        let same = self.tasks.iter().filter(|task| task.is_of_host && task.action != Action::Replace);
+        let files = counted(same.count(), "file", "files")?;
+        let what = if copy.is_tree() { format!("{files} of the host") } else { "the host's file".to_owned() };
+        Some(takeover::notice(&copy.item(), &what))
+    }
+
     pub(in crate::apply) fn into_forecast(mut self, copy: &Copied) -> Forecast {
         let path = &self.recorded.place.path;
         let existing = path.ancestors().find(|above| above.exists()).filter(|_| self.has_changes());
@@ -144,7 +153,8 @@ impl Survey {
             ),
             interrupts_work: false,
         };
-        let notices = counted(replaced.count(), "file", "files").map(notice).into_iter().collect();
+        let mut notices: Vec<Notice> = counted(replaced.count(), "file", "files").map(notice).into_iter().collect();
+        notices.extend(self.takeover(copy));
         Forecast { obstacles: self.obstacles, notices }
     }
 }

@@ -59,6 +59,9 @@ pub(super) struct Entry {
     pub(super) target: Option<Name>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) standing: Standing,
+    /// Whether the host had one of its earlier versions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) had_version: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -213,7 +216,15 @@ impl Recorded {
 
 impl Entry {
     pub(super) fn new(kind: Kind, origin: Origin) -> Self {
-        Self { kind, origin, named: [None; 3], stamp: None, target: None, standing: Standing::Wanted }
+        Self {
+            kind,
+            origin,
+            named: [None; 3],
+            stamp: None,
+            target: None,
+            standing: Standing::Wanted,
+            had_version: false,
+        }
     }
 
     /// Whether the path still has what the cluster has put there.
@@ -228,6 +239,11 @@ impl Entry {
 
     pub(super) fn is_folder(&self) -> bool {
         self.kind == Kind::Folder
+    }
+
+    /// Whether the host had the file as the cluster then declared it.
+    pub(super) fn is_taken_over(&self) -> bool {
+        self.original().is_some_and(|original| self.had_version || original.kind == self.kind)
     }
 
     pub(super) fn is_of_step(&self) -> bool {

@@ -7,13 +7,14 @@ use muster_cloudinit::{Item, Step};
 
 use super::claims::concerns;
 use super::departure::{Departure, Extent, Fate};
-use super::record::{Entry, Kind, Recorded, Standing, access_of, look};
+use super::record::{Entry, Kind, Original, Recorded, Standing, access_of, look};
 use super::writer::{self, Version, Writer};
 use crate::apply::steps::context::blocking;
 use crate::apply::steps::files::Ids;
 use crate::apply::steps::kinds::software::installed::{Name, save};
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::change::{Change, CopyChange};
+use crate::apply::steps::undo::takeover::{DELETED, HostVersion, Occasion, SetAside};
 use crate::apply::steps::undo::{Assessment, Ledger, Undoer, undo_folder};
 use crate::apply::steps::{Machine, StepError};
 use crate::node::records;
@@ -30,13 +31,16 @@ pub(in crate::apply) struct Outlook {
 }
 
 pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item) -> Result<Assessment, StepError> {
-    let departure = Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned)?;
+    let departure = Departure::of(undoer, item, Extent::Pruned)?;
     let recorded = &departure.recorded;
     let has_left = matches!(item, Item::Copy { .. });
     if !recorded.is_stored && has_left && Ledger::on(undoer.machine).has_copy_elsewhere(&recorded.place)? {
         return Ok(Assessment::Stays(ELSEWHERE));
     }
 
+    if departure.taken_out().next().is_some() {
+        return Ok(if departure.is_shared() { Assessment::Shared } else { Assessment::TakeOut(DELETED) });
+    }
     let effect = match departure.undone().next() {
         Some((_, entry)) if entry.original().is_some() => "it gets its earlier content back",
         Some(_) => "it is deleted",
@@ -55,10 +59,12 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item) -> Result<Asses
 }
 
 pub(in crate::apply) fn outlook(undoer: &Undoer<'_>, item: &Item) -> Result<Outlook, StepError> {
-    let departure = Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned)?;
-    let restored = departure.undone().filter(|(_, entry)| entry.original().is_some()).count();
+    let departure = Departure::of(undoer, item, Extent::Pruned)?;
+    let (restored, taken_out) = (departure.restored().count(), departure.taken_out().count());
+    let of_host = |text| format!("{text} deleted, with a copy in /var/backups/muster");
     let effects = [
-        counted(departure.undone().count() - restored, "file is deleted", "files are deleted"),
+        counted(departure.undone().count() - restored - taken_out, "file is deleted", "files are deleted"),
+        counted(taken_out, "file that the host had is", "files that the host had are").map(of_host),
         counted(restored, "file gets its earlier content back", "files get their earlier content back"),
     ];
 
@@ -77,7 +83,7 @@ pub(super) fn counted(count: usize, one: &str, several: &str) -> Option<String> 
 
 /// Also if that is unknown.
 pub(in crate::apply) fn is_shared(undoer: &Undoer<'_>, item: &Item) -> bool {
-    Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned).map_or(true, |departure| departure.is_shared())
+    Departure::of(undoer, item, Extent::Pruned).map_or(true, |departure| departure.is_shared())
 }
 
 /// Can be repeated. Returns why something stays, if so.
@@ -88,8 +94,9 @@ pub(in crate::apply) async fn remove(
 ) -> Result<Option<&'static str>, StepError> {
     let path = item.path().unwrap_or_default();
     let steps: Vec<Step> = undoer.wanted.iter().filter(|step| concerns(step, path)).cloned().collect();
-    let (machine, left) = (undoer.machine.clone(), item.clone());
-    let staying = blocking(move || Departure::of(&machine, &steps, &left, extent)?.carry_out()).await?;
+    let (machine, left, occasion) = (undoer.machine.clone(), item.clone(), undoer.occasion);
+    let depart = move || Departure::new(Recorded::read(&machine, &left)?, &steps, extent, occasion)?.carry_out();
+    let staying = blocking(depart).await?;
     if matches!(item, Item::Copy { .. }) {
         undoer.after_change(&undoer.machine.inside(path)).await?;
     }
@@ -98,13 +105,13 @@ pub(in crate::apply) async fn remove(
 
 /// Drops the entries of which nothing is left.
 pub(in crate::apply) fn forget(undoer: &Undoer<'_>, item: &Item) -> Result<(), StepError> {
-    let departure = Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned)?;
+    let departure = Departure::of(undoer, item, Extent::Pruned)?;
     if departure.undone().next().is_some() { Ok(()) } else { departure.carry_out().map(drop) }
 }
 
 /// The leftovers of a tree now belong to the host.
 pub(in crate::apply) fn give_up(undoer: &Undoer<'_>, item: &Item) -> Result<(), StepError> {
-    let mut departure = Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned)?;
+    let mut departure = Departure::of(undoer, item, Extent::Pruned)?;
     for (_, fate) in &mut departure.fates {
         *fate = Fate::Gone;
     }
@@ -113,7 +120,7 @@ pub(in crate::apply) fn give_up(undoer: &Undoer<'_>, item: &Item) -> Result<(), 
 
 /// What has left so far stays, also when later edits remove other entries.
 pub(in crate::apply) fn keep(undoer: &Undoer<'_>, item: &Item) -> Result<(), StepError> {
-    let Departure { mut recorded, fates, .. } = Departure::of(undoer.machine, undoer.wanted, item, Extent::Pruned)?;
+    let Departure { mut recorded, fates, .. } = Departure::of(undoer, item, Extent::Pruned)?;
     let mut has_changed = false;
     for (name, _) in fates.iter().filter(|(_, fate)| *fate != Fate::Gone) {
         if let Some(entry) = recorded.record.entries.get_mut(name) {
@@ -125,7 +132,7 @@ pub(in crate::apply) fn keep(undoer: &Undoer<'_>, item: &Item) -> Result<(), Ste
 
 /// Copies its files to a folder that outlasts the cluster, and returns where they are.
 pub(in crate::apply) fn save_for_good(undoer: &Undoer<'_>, item: &Item) -> Result<Option<PathBuf>, StepError> {
-    let departure = Departure::of(undoer.machine, undoer.wanted, item, Extent::All)?;
+    let departure = Departure::of(undoer, item, Extent::All)?;
     let mut saved = None;
     for (name, entry) in departure.undone() {
         let path = departure.recorded.path_of(name, entry);
@@ -150,7 +157,7 @@ pub(in crate::apply) fn leave(
     } else if is_needed {
         texts.push(format!("{}: other nodes may use it on a shared file system", place.path.display()));
     } else {
-        let staying = Departure::new(recorded, &[], Extent::Unchanged)?.carry_out()?;
+        let staying = Departure::new(recorded, &[], Extent::Unchanged, Occasion::Return)?.carry_out()?;
         texts.extend(staying.iter().take(NAMED_MAX).map(|(path, reason)| format!("{}: {reason}", path.display())));
         texts.extend(counted(staying.len().saturating_sub(NAMED_MAX), "more file stays", "more files stay"));
     }
@@ -176,8 +183,8 @@ impl Departure {
         let path_of = |(name, entry): (&Name, &Entry)| self.recorded.path_of(name, entry);
         let saved = self.entries().filter(|(.., fate)| *fate == Fate::Undone { is_saved: true });
         writer::save_edited(&self.recorded, &saved.map(|(name, entry, _)| path_of((name, entry))).collect::<Vec<_>>())?;
-        let restored: Vec<PathBuf> =
-            self.undone().filter(|(_, entry)| entry.original().is_some()).map(path_of).collect();
+        self.set_aside()?;
+        let restored: Vec<PathBuf> = self.restored().map(path_of).collect();
         let mut staying: Vec<_> = self.staying().map(|(name, reason)| (self.recorded.path(name), reason)).collect();
 
         self.recorded.remove_temporary_files();
@@ -203,8 +210,9 @@ impl Departure {
                 }
                 Fate::Gone if !has_original(recorded, name, entry) => writer::give_up_original(recorded, name, entry)?,
                 Fate::Gone => {}
-                Fate::Undone { .. } => {
-                    if let Some(reason) = undo(recorded, &writer, name, entry)? {
+                Fate::Undone { .. } | Fate::TakenOut => {
+                    let original = entry.original().filter(|_| *fate != Fate::TakenOut);
+                    if let Some(reason) = undo(recorded, &writer, (name, entry), original)? {
                         staying.push((path, reason));
                         continue;
                     }
@@ -226,6 +234,24 @@ impl Departure {
             writer::flush(&self.recorded.machine, &self.recorded.place.path)?;
         }
         self.recorded.end_entries(&ended).map(|()| staying)
+    }
+
+    /// Saves the files of the host that are about to be deleted.
+    fn set_aside(&self) -> Result<(), StepError> {
+        let recorded = &self.recorded;
+        if self.taken_out().next().is_none() {
+            return Ok(());
+        }
+        let mut set_aside = SetAside::read(&recorded.machine)?;
+        for (name, entry) in self.taken_out() {
+            let version = match entry.original() {
+                Some(Original { kind: Kind::Link(target), .. }) => HostVersion::Link(target.path()),
+                Some(original) => HostVersion::File { backup: recorded.backup_path(name), access: original.access },
+                None => continue,
+            };
+            set_aside.add_file(&recorded.machine, &recorded.path_of(name, entry), version)?;
+        }
+        set_aside.write(&recorded.machine)
     }
 }
 
@@ -251,8 +277,13 @@ fn has_original(recorded: &Recorded, name: &Name, entry: &Entry) -> bool {
     found.is_some_and(|(original, found)| matches!(original.kind.is_at(&path, &found), Ok(true)))
 }
 
-/// Deletes a file or link, or brings its original back. Returns why it stays, if so.
-fn undo(recorded: &Recorded, writer: &Writer, name: &Name, entry: &Entry) -> Result<Option<&'static str>, StepError> {
+/// Deletes a file or link, or brings this `original` back. Returns why it stays, if so.
+fn undo(
+    recorded: &Recorded,
+    writer: &Writer,
+    (name, entry): (&Name, &Entry),
+    original: Option<&Original>,
+) -> Result<Option<&'static str>, StepError> {
     let path = recorded.path_of(name, entry);
     let spot = match SafePath::find(&path) {
         Ok(Some(spot)) => spot,
@@ -261,7 +292,7 @@ fn undo(recorded: &Recorded, writer: &Writer, name: &Name, entry: &Entry) -> Res
         Err(StepError::Link { .. } | StepError::Read { .. }) => return Ok(Some("it could not be read")),
         Err(error) => return Err(error),
     };
-    let Some(original) = entry.original() else {
+    let Some(original) = original else {
         return match spot.folder.remove(&spot.name) {
             // Another node may share the folder.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),

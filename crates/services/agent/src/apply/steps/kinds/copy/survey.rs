@@ -1,5 +1,6 @@
 //! Compares a copy with the node, and decides what each entry needs. An unchanged file is not read.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::io;
@@ -12,6 +13,7 @@ use super::record::{Entry, Kind, Origin, Recorded, Stamp, Standing, access_of, l
 use crate::apply::steps::files::{self, Access, Ids, resolve_path};
 use crate::apply::steps::kinds::software::installed::Name;
 use crate::apply::steps::safe_path::{Folder, SafePath};
+use crate::apply::steps::undo::takeover::SetAside;
 use crate::apply::steps::undo::{Ledger, SharedFolders};
 use crate::apply::steps::{Machine, StepError};
 
@@ -72,6 +74,8 @@ struct Surveyor<'a> {
     default: [u32; 3],
     is_existing_host: bool,
     shared: SharedFolders,
+    /// Read when the first file is missing.
+    set_aside: OnceCell<SetAside>,
     /// Nothing below these is looked at: a link may be in their place.
     missing_folders: BTreeSet<PathBuf>,
 }
@@ -142,6 +146,7 @@ impl<'a> Surveyor<'a> {
             default: [mode, own.user.unwrap_or(0), own.group.unwrap_or(0)],
             is_existing_host: Ledger::of(&recorded.machine).is_some(),
             shared: Ledger::on(&recorded.machine).shared_folders(),
+            set_aside: OnceCell::new(),
             missing_folders: BTreeSet::new(),
         }
     }
@@ -167,7 +172,13 @@ impl<'a> Surveyor<'a> {
             let standing = if known.is_of_step() { known.standing } else { Standing::Wanted };
             return Ok(Task { entry: Entry { standing, ..known.clone() }, action: Action::Nothing, ..task });
         }
-        let Some(found) = found else { return Ok(task) };
+        let Some(found) = found else {
+            let set_aside = self.set_aside.get_or_init(|| SetAside::read(&recorded.machine).unwrap_or_default());
+            if let Some(former) = set_aside.last_access(&path).filter(|_| matches!(wanted.kind, Kind::File(_))) {
+                task.access = self.access(&task.entry, None, former);
+            }
+            return Ok(task);
+        };
 
         if wanted.kind == Kind::Folder {
             // A link to a folder can take the place of that folder.
@@ -235,7 +246,10 @@ impl<'a> Surveyor<'a> {
         task.found_bytes = found.len();
         task.entry.stamp = (is_file && task.action == Action::Nothing).then(|| Stamp::of(found));
         match known {
-            Some(known) => task.entry.origin.clone_from(&known.origin),
+            Some(known) => {
+                task.entry.origin.clone_from(&known.origin);
+                task.entry.had_version = known.had_version || known.kind != task.entry.kind && known.is_taken_over();
+            }
             None if is_same && self.shared.contain(path) => task.entry.origin = Origin::OfOthers,
             None => task.is_of_host = true,
         }

@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use muster_api::{DOCUMENT_BYTES_MAX, EarlierAddition};
-use muster_cloudinit::{FileStep, find_addition, place_addition};
+use muster_cloudinit::{FileStep, RemovedLines, find_addition, place_addition};
 use muster_types::Redacted;
 use nix::fcntl::OFlag;
 
@@ -14,6 +14,7 @@ use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::files::{self, Access, Ids, ids, resolve, write};
 use crate::apply::steps::safe_path::{SafePath, set_owner_and_mode};
+use crate::apply::steps::undo::takeover::SetAside;
 use crate::apply::steps::undo::{Edit, Ledger, digest};
 
 const MODE_DEFAULT: u32 = 0o644;
@@ -106,19 +107,13 @@ pub(in crate::apply) fn earlier(
     let ledger = Ledger::of(machine);
     let is_shared = ledger.as_ref().is_some_and(|ledger| ledger.is_shared(&path));
     let text = if old.is_some() || ledger.is_some() { read(&path)? } else { Vec::new() };
-    let is_of_host = |content: &[u8]| Ledger::on(machine).is_text_of_host(&path, &text, content);
     let Some(old) = old else {
         // Another node may have appended it already.
-        return Ok((is_shared || is_of_host(&file.content)?).then_some(own_content));
+        let is_there = is_shared || Ledger::on(machine).is_text_of_host(&path, &text, &file.content)?;
+        return Ok(is_there.then_some(own_content));
     };
     let length = usize::try_from(old.length).unwrap_or(usize::MAX);
     let found = find_addition(&text, length, old.offset.try_into().ok(), |found| digest(found) == old.sha256);
-    if let Some(range) = &found
-        && !is_shared
-        && is_of_host(&text[range.clone()])?
-    {
-        return Ok(Some(own_content));
-    }
     Ok(Some(found.map_or(own_content, |range| EarlierAddition {
         offset: Some(range.start),
         content: Redacted::new(text[range].to_vec()),
@@ -153,11 +148,16 @@ fn update(
         return Ok((appended, false));
     }
 
+    let ledger = Ledger::on(machine);
+    let former = &text[range.clone()];
+    if !ledger.is_shared(spot.path()) && ledger.is_text_of_host(spot.path(), &text, former)? {
+        SetAside::add_texts(machine, spot.path(), vec![(digest(former), RemovedLines::in_text(&text, range.clone()))])?;
+    }
     let replaced: Vec<u8> = text.splice(range, content.iter().copied()).collect();
     let found = spot.found()?.ok_or_else(|| gone(spot))?;
     let ids = Ids { user: Some(found.uid()), group: Some(found.gid()) };
     write(machine, spot.path(), &text, (found.mode() & 0o7777, ids))?;
-    Ledger::on(machine).replace_addition(spot.path(), &digest(&replaced))?;
+    ledger.replace_addition(spot.path(), &digest(&replaced))?;
     Ok((appended, true))
 }
 

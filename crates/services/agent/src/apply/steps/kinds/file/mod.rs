@@ -6,7 +6,7 @@ pub(in crate::apply) mod found;
 use std::path::Path;
 
 use async_trait::async_trait;
-use muster_api::Difference;
+use muster_api::{Difference, Notice};
 use muster_cloudinit::{FileStep, Item};
 use nix::errno::Errno;
 use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, TMPFS_MAGIC, statfs};
@@ -18,6 +18,7 @@ use crate::apply::steps::files::{Access, resolve};
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::SafePath;
+use crate::apply::steps::undo::takeover::{have_same_settings, notice};
 use crate::apply::steps::undo::{Ledger, is_present};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
@@ -36,7 +37,8 @@ impl Applies for FileStep {
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
-        Forecast::of_checks([check_path(machine, self), Access::of(machine, self).map(drop)])
+        let notices = takeover(machine, self).ok().flatten().into_iter().collect();
+        Forecast { notices, ..Forecast::of_checks([check_path(machine, self), Access::of(machine, self).map(drop)]) }
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
@@ -63,6 +65,25 @@ impl Applies for FileStep {
             kept: &[],
         }
     }
+}
+
+/// What a plan says if the host has this file or text by itself.
+fn takeover(machine: &Machine, file: &FileStep) -> Result<Option<Notice>, StepError> {
+    let path = resolve(machine, &file.path)?;
+    let Some(ledger) = Ledger::of(machine) else { return Ok(None) };
+    let known = ledger.file(&path)?.unwrap_or_default();
+    let is_known = known.written.is_some() || known.additions.iter().any(|addition| addition.content == file.content);
+    if is_known || ledger.is_shared(&path) {
+        return Ok(None);
+    }
+
+    let Some(found) = files::read(&path)? else { return Ok(None) };
+    let item = Item::File(file.path.clone());
+    Ok(if file.append {
+        ledger.is_text_of_host(&path, &found, &file.content)?.then(|| notice(&item, "text that the file has"))
+    } else {
+        have_same_settings(&found, &file.content).then(|| notice(&item, "the host's file"))
+    })
 }
 
 fn check_path(machine: &Machine, file: &FileStep) -> Result<(), StepError> {

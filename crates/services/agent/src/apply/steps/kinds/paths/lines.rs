@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use muster_api::Difference;
 use muster_api::Notice;
-use muster_cloudinit::{Ambiguous, LineChange, LineFile, LineHistory, LineUndo, Lines};
+use muster_cloudinit::host::places::{is_drop_in, is_vital};
+use muster_cloudinit::{
+    Ambiguous, Item, LineChange, LineFile, LineHistory, LineRule, LineUndo, Lines, RemovedLines, StepKind,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::journal::StepDetails;
@@ -21,6 +24,7 @@ use crate::apply::steps::kinds::line_differences;
 use crate::apply::steps::kinds::software::installed::save;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::SafePath;
+use crate::apply::steps::undo::takeover::{self, SetAside, Verdict};
 use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 use crate::apply::subprocess;
@@ -41,6 +45,8 @@ struct Edited {
     new: Vec<u8>,
     /// One for each rule.
     changes: Vec<LineChange>,
+    /// The number of new rules whose lines the file has already.
+    taken_over: usize,
 }
 
 /// The files of lines that are assessed or undone together. Each is read once, and written once.
@@ -51,6 +57,8 @@ struct OpenFile {
     lines: LineFile,
     mode: u32,
     has_changed: bool,
+    /// The host's own lines that have left it, by the ids of their rules.
+    taken_out: Vec<(String, RemovedLines)>,
 }
 
 #[async_trait]
@@ -80,9 +88,13 @@ impl Applies for Lines {
     fn forecast(&self, machine: &Machine) -> Forecast {
         let edited = Edited::new(machine, self);
         let overridden = edited.iter().flat_map(|edited| edited.overridden_in_sshd(machine));
-        let notices = overridden
-            .map(|effect| Notice { item: format!("lines:{}", self.path), effect, interrupts_work: false })
-            .collect();
+        let item = format!("lines:{}", self.path);
+        let mut notices: Vec<Notice> =
+            overridden.map(|effect| Notice { item: item.clone(), effect, interrupts_work: false }).collect();
+        if Ledger::of(machine).is_some() && edited.as_ref().is_ok_and(|edited| edited.taken_over > 0) {
+            notices
+                .push(Notice { item, ..takeover::notice(&Item::File(self.path.clone()), "lines that the file has") });
+        }
         Forecast { notices, ..Forecast::of_checks([edited.and_then(|edited| edited.validate(self))]) }
     }
 
@@ -118,7 +130,7 @@ impl Applies for Lines {
                 "steps: [{kind: lines, name: /srv/conf, lines: [{match: '^#a', line: a=2}, {section: s, key: c, value: 3}]}]",
             ],
             setup: r"printf '#a=0\nb=0\nz' > srv/conf",
-            existing: r"printf 'a=1\r\nb=0\r\nz\r\n' > srv/conf",
+            existing: r"printf '#a=5\r\nb=0\r\nz\r\n' > srv/conf",
             by_hand: "sed -i s/c=3/c=4/ srv/conf",
             probe: "cat srv/conf",
             shows: ["a=1 z", "a=2 b=0 z [s] c=3"],
@@ -143,10 +155,17 @@ impl Edited {
         }
 
         let mut file = LineFile::new(&old);
+        let returned = put_back(machine, &path, step, &known, &mut file)?;
         let unclear =
             |reason: Ambiguous| StepError::UnclearLines { path: step.path.clone(), reason: reason.to_string() };
-        let changes = file.apply(&step.rules, &known).map_err(unclear)?;
-        Ok(Self { path, mode, old, new: file.content(), changes })
+        let mut changes = file.apply(&step.rules, &known).map_err(unclear)?;
+        for at in &returned {
+            changes[*at].removed.clear();
+        }
+        let new_rules = changes.iter().zip(&known).filter(|(_, history)| history.is_none());
+        let taken_over =
+            new_rules.filter(|(change, _)| !change.added.is_empty() && change.added == change.removed).count();
+        Ok(Self { path, mode, old, new: file.content(), changes, taken_over })
     }
 
     /// sshd takes the first value of most keys, and includes other files before its own lines.
@@ -205,6 +224,47 @@ impl Edited {
     }
 }
 
+/// Gives the file the host's lines again whose rules return to the document, since their place may matter. Returns the
+/// positions of those rules.
+fn put_back(
+    machine: &Machine,
+    path: &Path,
+    step: &Lines,
+    known: &[Option<LineHistory>],
+    file: &mut LineFile,
+) -> Result<Vec<usize>, StepError> {
+    let new_rules = step.rules.iter().enumerate().filter(|(at, _)| known[*at].is_none());
+    let new_rules: BTreeMap<String, usize> = new_rules.map(|(at, rule)| (rule.id(), at)).collect();
+    if new_rules.is_empty() {
+        return Ok(Vec::new());
+    }
+    let set_aside = SetAside::read(machine)?;
+    let returning = set_aside.texts_of(path).filter_map(|(id, lines)| Some((*new_rules.get(id)?, lines)));
+    Ok(returning.filter(|(_, lines)| lines.put_back(file)).map(|(at, _)| at).collect())
+}
+
+/// `None` unless the host had the line before its rule, and taking the rule back would leave it there.
+fn verdict_on(undoer: &Undoer<'_>, path: &str, history: &LineHistory, file: &LineFile) -> Option<Verdict> {
+    if !undoer.occasion.ends_takeover(undoer.machine) || !history.is_taken_over() || !history.is_in(file) {
+        return None;
+    }
+    let mut wanted = undoer.wanted.iter().flat_map(|step| match &step.kind {
+        StepKind::Lines(lines) if lines.path == path => lines.rules.as_slice(),
+        _ => &[],
+    });
+    if wanted.clone().any(|rule| history.is_continued_by(rule, file)) {
+        return None;
+    }
+
+    let is_new =
+        |rule: &LineRule| matches!(Ledger::on(undoer.machine).record::<Record>(&key(path, &rule.id())), Ok(None));
+    // The former text of an edited line must go, since it could override the new one.
+    if is_drop_in(path) || !history.is_setting() && (!is_vital(path) || wanted.any(is_new)) {
+        return Some(Verdict::Delete);
+    }
+    (history.assess(file) == LineUndo::ChangesNothing).then_some(Verdict::Stay(takeover::STAYS))
+}
+
 /// The content and the mode.
 fn read(path: &Path) -> Result<Option<(Vec<u8>, u32)>, StepError> {
     let Some(spot) = SafePath::find(path)? else { return Ok(None) };
@@ -223,6 +283,15 @@ impl LineFiles {
         rule: &str,
     ) -> Result<Assessment, StepError> {
         let Some((history, file)) = self.open(undoer, path, rule)? else { return Ok(Assessment::Gone) };
+        match verdict_on(undoer, path, &history, &file.lines) {
+            Some(Verdict::Delete) => {
+                let effect = "the host had this line before the cluster; it is removed, and a copy is kept in \
+                              /var/backups/muster";
+                return Ok(undoer.take_out_unless_shared(path, effect));
+            }
+            Some(Verdict::Stay(reason)) => return Ok(Assessment::Stays(reason)),
+            None => {}
+        }
         Ok(match history.assess(&file.lines) {
             LineUndo::Edited => Assessment::Stays("the line was changed after the cluster wrote it"),
             LineUndo::ChangesNothing => Assessment::Gone,
@@ -232,7 +301,11 @@ impl LineFiles {
 
     /// The node's file changes with `write`.
     pub(in crate::apply) fn undo(&mut self, undoer: &Undoer<'_>, path: &str, rule: &str) -> Result<(), StepError> {
-        if let Some((history, file)) = self.open(undoer, path, rule)? {
+        let Some((history, file)) = self.open(undoer, path, rule)? else { return Ok(()) };
+        if verdict_on(undoer, path, &history, &file.lines) == Some(Verdict::Delete) {
+            file.taken_out.extend(history.take_out(&mut file.lines).map(|lines| (rule.to_owned(), lines)));
+            file.has_changed = true;
+        } else {
             file.has_changed |= history.undo(&mut file.lines) == LineUndo::ChangesFile;
         }
         Ok(())
@@ -242,6 +315,9 @@ impl LineFiles {
         for (target, file) in self.0 {
             let Some(file) = file.filter(|file| file.has_changed) else { continue };
             undoer.remove_temporary_files(&target);
+            if !file.taken_out.is_empty() {
+                SetAside::add_texts(undoer.machine, &target, file.taken_out)?;
+            }
             files::write(undoer.machine, &target, &file.lines.content(), (file.mode, Ids::UNCHANGED))?;
             undoer.after_change(&target).await?;
         }
@@ -262,7 +338,12 @@ impl LineFiles {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let found = read(new.key())?;
-                new.insert(found.map(|(text, mode)| OpenFile { lines: LineFile::new(&text), mode, has_changed: false }))
+                new.insert(found.map(|(text, mode)| OpenFile {
+                    lines: LineFile::new(&text),
+                    mode,
+                    has_changed: false,
+                    taken_out: Vec::new(),
+                }))
             }
         };
         Ok(file.as_mut().map(|file| (history, file)))

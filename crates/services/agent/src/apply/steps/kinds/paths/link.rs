@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use muster_api::Difference;
-use muster_cloudinit::Link;
+use muster_cloudinit::{Item, Link};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::journal::StepDetails;
@@ -15,6 +15,7 @@ use crate::apply::steps::kinds::software::installed::{Content, copy, save};
 use crate::apply::steps::kinds::{Applies, Forecast, Observation};
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::is_present;
+use crate::apply::steps::undo::takeover::{self, HostVersion, SetAside, Verdict};
 use crate::apply::steps::undo::{Assessment, Ledger, Undoer};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
@@ -23,6 +24,9 @@ use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 struct Record {
     /// The last target, and the one before it, in case of a kill.
     targets: Vec<PathBuf>,
+    /// Whether the host had a link to one of its earlier targets.
+    #[serde(default)]
+    had_link: bool,
 }
 
 #[async_trait]
@@ -39,7 +43,12 @@ impl Applies for Link {
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
-        Forecast::of_checks([is_present(&machine.inside(&self.path)).map(drop)])
+        let path = machine.inside(&self.path);
+        let is_new =
+            Ledger::of(machine).is_some_and(|ledger| matches!(ledger.record::<Record>(&key(&self.path)), Ok(None)));
+        let has_link = matches!(target_of(&path), Ok(Some(found)) if found == Path::new(&self.target));
+        let notice = (is_new && has_link).then(|| takeover::notice(&Item::Link(self.path.clone()), "the host's link"));
+        Forecast { notices: notice.into_iter().collect(), ..Forecast::of_checks([is_present(&path).map(drop)]) }
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
@@ -58,9 +67,10 @@ impl Applies for Link {
                 ledger.report_saved(&path, &save(machine, &path, &path)?)?;
             }
         }
+        let had_link = known.as_ref().is_some_and(|known| link_of_host(machine, &self.path, known).is_some());
         let former = known.into_iter().flat_map(|known| known.targets).find(|own| Some(own) == found.as_ref());
-        ledger
-            .put_record(&key(&self.path), &Record { targets: former.into_iter().chain([target.clone()]).collect() })?;
+        let targets = former.into_iter().chain([target.clone()]).collect();
+        ledger.put_record(&key(&self.path), &Record { targets, had_link })?;
         if found.as_ref() == Some(&target) {
             return Ok(Applied::default());
         }
@@ -101,9 +111,31 @@ fn is_free(machine: &Machine, path: &str, record: &Record) -> Result<bool, StepE
     Ok(Content::at(&path)?.is_none() || target_of(&path)?.is_some_and(|found| record.targets.contains(&found)))
 }
 
+/// The target of the host's link, if the cluster has taken that over.
+fn link_of_host(machine: &Machine, path: &str, record: &Record) -> Option<PathBuf> {
+    let target = fs_err::read_link(backup_path(machine, path)).ok();
+    target.filter(|target| record.had_link || record.targets.contains(target))
+}
+
+/// With the host's target. `None` if the path becomes what the link had replaced.
+fn verdict_on(undoer: &Undoer<'_>, path: &str, record: &Record) -> Result<Option<(Verdict, PathBuf)>, StepError> {
+    let machine = undoer.machine;
+    let target = link_of_host(machine, path, record).filter(|_| undoer.ends_takeover_of(path));
+    if target.is_none() || !is_free(machine, path, record)? {
+        return Ok(None);
+    }
+    Ok(target.map(|target| (Verdict::of_file(machine, &machine.inside(path), false), target)))
+}
+
 pub(in crate::apply) fn assess(undoer: &Undoer<'_>, path: &str) -> Result<Assessment, StepError> {
     let machine = undoer.machine;
     let Some(record) = Ledger::on(machine).record::<Record>(&key(path))? else { return Ok(Assessment::Gone) };
+    match verdict_on(undoer, path, &record)? {
+        Some(_) if !is_present(&machine.inside(path))? => return Ok(Assessment::Gone),
+        Some((Verdict::Delete, _)) => return Ok(undoer.take_out_unless_shared(path, takeover::DELETED)),
+        Some((Verdict::Stay(reason), _)) => return Ok(Assessment::OnRequest(reason)),
+        None => {}
+    }
     let backup = backup_path(machine, path);
     let effect = match (is_free(machine, path, &record)?, is_present(&backup)?) {
         (_, true) if is_same(&machine.inside(path), &backup)? => return Ok(Assessment::Gone),
@@ -126,7 +158,14 @@ pub(in crate::apply) async fn undo(undoer: &Undoer<'_>, name: &str) -> Result<()
             .record_remaining(format!("{name}: the version from before the cluster is {}", saved.display()));
     }
     undoer.remove_temporary_files(&path);
-    if is_present(&backup)? {
+    let mut returns = is_present(&backup)?;
+    if let Some((Verdict::Delete, target)) = verdict_on(undoer, name, &record)? {
+        let mut set_aside = SetAside::read(machine)?;
+        set_aside.add_file(machine, &path, HostVersion::Link(target))?;
+        set_aside.write(machine)?;
+        returns = false;
+    }
+    if returns {
         copy(&backup, &path)?;
     } else if is_present(&path)?
         && let Some(spot) = SafePath::find(&path)?

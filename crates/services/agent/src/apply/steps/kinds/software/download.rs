@@ -15,6 +15,7 @@ use crate::apply::steps::files::Ids;
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::{Folder, SafePath};
+use crate::apply::steps::undo::{Ledger, takeover};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 use crate::apply::subprocess;
 
@@ -37,7 +38,10 @@ impl Applies for Download {
         let is_used = path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
         let notice =
             Notice { item: self.item().to_string(), effect: Self::OVERWRITES.to_owned(), interrupts_work: true };
-        let notices = if is_first && is_used { vec![notice] } else { Vec::new() };
+        let mut notices = if is_first && is_used { vec![notice] } else { Vec::new() };
+        if !notices.is_empty() && self.form == DownloadForm::Commit && Ledger::of(machine).is_some() {
+            notices.push(takeover::notice(&self.item(), "the files that the commit has"));
+        }
         let place = match self.form {
             DownloadForm::File { .. } if path.is_dir() => Err(StepError::Folder { path }),
             DownloadForm::File { .. } => SafePath::find(&path).map(drop),
@@ -86,7 +90,7 @@ impl Applies for Download {
                 "steps: [{kind: downloads, name: /srv/d/tool, url: 'file://$PWD/2', sha256: $(sha256sum < 2 | cut -c-64), owner: root}]",
             ],
             setup: "echo one > 1; echo two > 2",
-            existing: "mkdir srv/d; cp 1 srv/d/tool",
+            existing: "mkdir srv/d; echo theirs > srv/d/tool",
             by_hand: "echo edited > srv/d/tool",
             probe: "cat srv/d/*; stat -c %a srv/d/*",
             shows: ["one 750", "two 644"],
@@ -113,9 +117,9 @@ impl Applies for Checkout {
     fn sample() -> Sample {
         Sample {
 documents: ["steps: [{kind: git, name: /srv/app, git: 'file://$PWD/code', commit: $(git -C code rev-parse HEAD~)}]", "steps: [{kind: git, name: /srv/app, git: 'file://$PWD/code', commit: $(git -C code rev-parse HEAD)}]"],
-setup: "git init -q --template= code; cd code; commit() { git add -A; git -c user.name=a -c user.email=a commit -qm a; }
+setup: "git init -q --template= code; cd code; commit() { git add -A; git -c maintenance.auto=false -c user.name=a -c user.email=a commit -qm a; }
                 echo one | tee main > old; commit; rm old; echo two > main; commit",
-existing: "mkdir srv/app; echo theirs > srv/app/main",
+existing: "mkdir srv/app; touch srv/app/.upload",
 by_hand: "echo edited > srv/app/main",
 probe: "cat srv/app/*",
 shows: ["one one", "two"],

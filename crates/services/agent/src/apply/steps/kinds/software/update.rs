@@ -18,7 +18,8 @@ use crate::apply::steps::files::{Ids, make_folders};
 use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::labels;
 use crate::apply::steps::safe_path::{Folder, SafePath};
-use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::undo::takeover::SetAside;
+use crate::apply::steps::undo::{Ledger, undo_folder};
 use crate::apply::steps::{Applied, Context, StepError, files};
 use crate::apply::subprocess;
 
@@ -95,6 +96,9 @@ impl Update<'_> {
             Some(DownloadForm::File { .. } | DownloadForm::Commit) => self.installed.manifest.is_exact = true,
         }
 
+        if form == Some(DownloadForm::Commit) {
+            self.follow_commit(&new, context)?;
+        }
         let is_folder = |entry: &Entry| entry.content == Content::Folder;
         self.installed.delete(|name, old| new.get(name).is_none_or(|new| is_folder(new) != is_folder(old))).await?;
 
@@ -122,6 +126,24 @@ impl Update<'_> {
         // The files have the labels of the place where they were unpacked.
         for names in due.chunks(500).filter(|_| self.installed.machine.facts().selinux() != Selinux::Disabled) {
             labels::restore(names.iter().map(|name| self.installed.path(name)).collect(), context).await?;
+        }
+        Ok(())
+    }
+
+    /// A file that the commit lacks does not return in the host's version, and one that it has again returns as the host's.
+    fn follow_commit(&mut self, new: &Entries, context: &Context<'_>) -> Result<(), StepError> {
+        let machine = context.machine;
+        let set_aside = SetAside::read(machine)?;
+        for name in new.keys().filter(|name| !self.installed.manifest.entries.contains_key(*name)) {
+            set_aside.bring_back(&self.installed.path(name))?;
+        }
+        if machine.terms().is_revert() || Ledger::of(machine).is_none() {
+            return Ok(());
+        }
+        let count = self.installed.take_out(|name| !new.contains_key(name))?;
+        if count > 0 {
+            machine
+                .warn(format!("the commit deletes files that the host had ({count}); /var/backups/muster has copies"));
         }
         Ok(())
     }
@@ -213,6 +235,7 @@ impl Update<'_> {
         let path = installed.path(name);
         let known = installed.manifest.entries.get(name);
         entry.original = known.and_then(|known| known.original.clone());
+        entry.had_version = known.is_some_and(Entry::is_taken_over);
         if self.ignored.contains(&installed.machine.path_on_node(&path)) {
             entry.is_own = known.is_some_and(|known| known.is_own);
             return Ok(false);
@@ -242,6 +265,8 @@ impl Update<'_> {
             };
         }
         match own {
+            // The host's folder may have lost its files to this commit.
+            _ if found == Content::Folder && installed.manifest.is_exact && undo_folder(&path) => {}
             _ if found == Content::Folder => return Err(StepError::Folder { path }),
             Some(own) if own.content.is_at(&path)? || found.is_same(&entry.content) => {}
             Some(_) => installed.save_edited(name)?,

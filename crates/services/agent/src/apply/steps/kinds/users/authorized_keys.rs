@@ -5,16 +5,18 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use muster_cloudinit::AuthorizedKeys;
+use muster_api::Notice;
+use muster_cloudinit::{AuthorizedKeys, Item};
 
 use super::home::{KEYS_FILE, UserHome};
+use super::key_copies::{self, KeyCopies};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::blocks::{Block, with_block};
 use crate::apply::steps::files::{Ids, read, write};
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences, unless};
-use crate::apply::steps::undo::{FileUser, Ledger, has_entries};
+use crate::apply::steps::undo::{FileUser, Ledger, has_entries, takeover};
 use crate::apply::steps::{Applied, Context, Machine, StepError};
 
 #[async_trait]
@@ -23,8 +25,8 @@ impl Applies for AuthorizedKeys {
         differences(machine, &self.user, &self.keys)
     }
 
-    fn forecast(&self, _: &Machine) -> Forecast {
-        Forecast::default()
+    fn forecast(&self, machine: &Machine) -> Forecast {
+        Forecast { notices: notices(machine, &self.user, &self.keys), ..Forecast::default() }
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
@@ -38,7 +40,7 @@ impl Applies for AuthorizedKeys {
             setup: "",
             existing: "mkdir root/.ssh; echo ssh-rsa theirs > root/.ssh/authorized_keys",
             by_hand: "sed -i /AAAA/d root/.ssh/authorized_keys",
-            probe: "grep -o 'AAAA.*' root/.ssh/authorized_keys",
+            probe: "grep -o 'AAAA.*' root/.ssh/authorized_keys | uniq",
             shows: ["AAAAone", "AAAAtwo"],
             kept: &[],
         }
@@ -61,20 +63,54 @@ pub(super) fn differences(machine: &Machine, user: &str, keys: &[String]) -> Obs
     Ok(differences)
 }
 
+/// What a plan says about the keys that the host has by itself. The step reports files that cannot be read.
+pub(super) fn notices(machine: &Machine, user: &str, keys: &[String]) -> Vec<Notice> {
+    let item = Item::KeysFile(user.to_owned());
+    let mut notices = Vec::new();
+    if Ledger::of(machine).is_some()
+        && let Ok(count @ 1..) = key_copies::count_of_host(machine, user, keys)
+    {
+        let what = if count == 1 { "a key".to_owned() } else { format!("{count} keys") };
+        notices.push(takeover::notice(&item, &format!("{what} that the account has")));
+    }
+    if let Ok(copies) = KeyCopies::find(machine, user, keys)
+        && let Some(effect) = copies.remaining()
+    {
+        notices.push(Notice { item: item.to_string(), effect, interrupts_work: copies.has_unexpected_remainder() });
+    }
+    notices
+}
+
+/// Gives the account these keys. Those that the cluster gave before also leave the other lines that sshd reads.
+pub(super) fn set_keys(machine: &Machine, user: &str, keys: &[String]) -> Result<bool, StepError> {
+    let copies = KeyCopies::find(machine, user, keys)?;
+    let has_changed = replace_block(machine, user, &copies, keys)?;
+    if let Some(text) = copies.remaining().filter(|_| !machine.terms().is_revert()) {
+        machine.warn(text);
+    }
+    Ok(has_changed)
+}
+
+fn replace_block(machine: &Machine, user: &str, copies: &KeyCopies, keys: &[String]) -> Result<bool, StepError> {
+    copies.end(machine)?;
+    let has_changed = UserHome::of(machine, user)?.authorize(machine, keys)?;
+    copies.verify(machine).map(|()| has_changed)
+}
+
 /// Whether other nodes may see the file with this user's keys.
 pub(in crate::apply) fn has_shared_keys(machine: &Machine, user: &str) -> bool {
     UserHome::of(machine, user).is_ok_and(|place| Ledger::on(machine).is_shared(&place.home.join(KEYS_FILE)))
 }
 
 pub(in crate::apply) fn ensure_authorized_keys(machine: &Machine, keys: &AuthorizedKeys) -> Result<bool, StepError> {
-    UserHome::of(machine, &keys.user)?.authorize(machine, &keys.keys)
+    set_keys(machine, &keys.user, &keys.keys)
 }
 
-/// Unlike a step without keys, this fails if the file cannot be read.
-pub(in crate::apply) fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
-    let place = UserHome::of(machine, user)?;
-    read_keys(machine, &place)?;
-    place.authorize(machine, &[]).map(drop)
+/// Unlike a step without keys, this fails if the file cannot be read. Returns where keys remain, for people.
+pub(in crate::apply) fn revoke_keys(machine: &Machine, user: &str) -> Result<Option<String>, StepError> {
+    read_keys(machine, &UserHome::of(machine, user)?)?;
+    let copies = KeyCopies::find(machine, user, &[])?;
+    replace_block(machine, user, &copies, &[]).map(|_| copies.remaining())
 }
 
 /// For an account that is not the cluster's, and so stays open.
@@ -85,6 +121,9 @@ pub(in crate::apply) fn warn_of_other_keys(machine: &Machine, user: &str) -> Res
     let (path, text) = read_keys(machine, &UserHome::of(machine, user)?)?;
     if has_entries(&with_block(&text, &[])) {
         machine.warn(format!("{user} keeps the keys in {} that the cluster has not given", path.display()));
+    }
+    for program in super::key_files::key_commands(machine) {
+        machine.warn(format!("sshd also takes keys from {program}, so it is unknown which of them {user} keeps"));
     }
     Ok(())
 }
@@ -111,7 +150,8 @@ pub(in crate::apply) fn restrict_keys(
     let mut staying = given.clone();
     staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key)));
     if staying != given {
-        place.authorize(machine, &staying)?;
+        let copies = KeyCopies::find(machine, user, &[wanted, &staying].concat())?;
+        replace_block(machine, user, &copies, &staying)?;
     }
     Ok(())
 }

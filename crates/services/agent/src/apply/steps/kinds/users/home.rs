@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use muster_cloudinit::User;
 
-use crate::apply::steps::blocks::with_block;
+use crate::apply::steps::blocks::{Block, with_block};
 use crate::apply::steps::files::{Access, Ids, make_folders, read};
 use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
 use crate::apply::steps::undo::{Edit, FileUser, Ledger};
@@ -133,6 +133,19 @@ impl UserHome {
 
     fn access(&self) -> Access {
         Access::or_default(0o600, self.ids)
+    }
+
+    /// The lines of this node's block. Whoever needs the file reports that it cannot be read.
+    pub(super) fn given_keys(&self, machine: &Machine) -> Vec<String> {
+        let _user = self.file_user();
+        let Ok(path) = self.keys_file(machine) else { return Vec::new() };
+        let block = Block::find(&read(&path).ok().flatten().unwrap_or_default()).other_than(&[]);
+        if block.is_empty()
+            || Ledger::of(machine).is_some_and(|ledger| ledger.is_shared(&path) && !ledger.has_block(&path))
+        {
+            return Vec::new();
+        }
+        String::from_utf8_lossy(&block).lines().map(str::to_owned).collect()
     }
 
     pub(super) fn authorizes(&self, machine: &Machine, keys: &[String]) -> Result<bool, StepError> {

@@ -3,6 +3,7 @@
 mod authorized_keys;
 mod group;
 mod home;
+pub(in crate::apply) mod key_copies;
 pub(in crate::apply) mod key_files;
 pub(in crate::apply) mod key_list;
 mod password;

@@ -40,7 +40,8 @@ impl Applies for User {
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
-        Forecast::of_checks([check_account(machine, self), check_sudo(machine, self)])
+        let notices = authorized_keys::notices(machine, &self.name, &self.ssh_authorized_keys);
+        Forecast { notices, ..Forecast::of_checks([check_account(machine, self), check_sudo(machine, self)]) }
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
@@ -158,7 +159,7 @@ async fn user(user: &User, context: &mut Context<'_>) -> Result<bool, StepError>
     if user.home.is_some() {
         place.record(machine, &user.name)?;
     }
-    changed |= place.authorize(machine, &user.ssh_authorized_keys)?;
+    changed |= authorized_keys::set_keys(machine, &user.name, &user.ssh_authorized_keys)?;
     place.clear_former(machine, &user.name)?;
     Ok(changed)
 }

@@ -15,6 +15,9 @@ use crate::apply::steps::undo::COPIES;
 use crate::apply::steps::undo::change::{Change, FileChange, digest, remember};
 use crate::apply::steps::undo::files::{Edit, Found, undo_folder};
 use crate::apply::steps::undo::restore::reload_daemons;
+use crate::apply::steps::undo::takeover::{DELETED, SetAside, Verdict};
+
+const EDITED: &str = "it was changed after the cluster wrote it";
 
 impl Undoer<'_> {
     /// The file and its record, if both exist.
@@ -76,18 +79,29 @@ impl Undoer<'_> {
             return self.assess_unrecorded(path);
         };
         let (content, _) = file.without_edits(&found.content, false);
+        let is_intact = file.is_written(&content) || file.is_original(&content);
         Ok(if file.is_origin_unknown {
             Assessment::OnRequest(NO_RECORD)
         } else if let Some(reason) = self.ledger().need_of_others(&file) {
             Assessment::Stays(reason)
+        } else if is_intact && let Some(verdict) = self.verdict_on_file(path, &found, &file) {
+            match verdict {
+                Verdict::Delete => self.take_out_unless_shared(path, DELETED),
+                Verdict::Stay(reason) => Assessment::OnRequest(reason),
+            }
+        } else if !is_intact && self.without_declared_rights(&found, &file).is_some() {
+            self.unless_shared(
+                path,
+                "somebody has changed it, so it loses only the access that the cluster has declared",
+            )
         } else if self.is_of_other_host(&file) {
             if file.is_written(&content) {
                 Assessment::OnRequest("another host has written it first")
             } else {
                 Assessment::Gone
             }
-        } else if !file.is_written(&content) && !file.is_original(&content) {
-            Assessment::OnRequest("it was changed after the cluster wrote it")
+        } else if !is_intact {
+            Assessment::OnRequest(EDITED)
         } else if file.original.is_some() && path.contains("authorized_keys") && !file.is_original(&content) {
             Assessment::OnRequest("its keys still work, because its earlier content may have keys that were revoked")
         } else if self.ledger().is_shared(&file.path) {
@@ -102,7 +116,7 @@ impl Undoer<'_> {
     }
 
     /// Only the host that wrote a shared file first knows what was there before.
-    fn is_of_other_host(&self, file: &FileChange) -> bool {
+    pub(super) fn is_of_other_host(&self, file: &FileChange) -> bool {
         file.found_written && self.ledger().is_shared(&file.path)
     }
 
@@ -135,10 +149,21 @@ impl Undoer<'_> {
             return self.after_change(&resolve(self.machine, path)?).await.map(|()| None);
         };
         let (content, _) = file.without_edits(&found.content, false);
+        let is_intact = file.is_written(&content) || file.is_original(&content);
+        if !is_intact && let Some(rest) = self.without_declared_rights(&found, &file) {
+            ledger.save_edited(&file.path, &found.content)?;
+            write(self.machine, &file.path, &rest, (found.access()[0], Ids::UNCHANGED))?;
+            return self.after_change(&file.path).await.map(|()| Some(EDITED));
+        }
+        if self.verdict_on_file(path, &found, &file) == Some(Verdict::Delete) {
+            self.delete_file_of_host(&found, &file)?;
+            return self.after_change(&file.path).await.map(|()| None);
+        }
+
         if self.is_of_other_host(&file) {
             ledger.save_edited(&file.path, &found.content)?;
             file.original = None;
-        } else if file.is_written(&content) || file.is_original(&content) {
+        } else if is_intact {
             self.keep_copy(&file.path, &found)?;
         } else {
             // What others have written is saved for good.
@@ -164,7 +189,7 @@ impl Undoer<'_> {
         let Some(file) = ledger.file(&resolve(self.machine, path)?)? else { return Ok(()) };
         let is_restored = match Found::at(&file.path)? {
             Some(found) => file.is_original(&found.content),
-            None => file.original.is_none(),
+            None => file.original.is_none() || SetAside::read(self.machine)?.has_file(&file.path),
         };
         if is_restored || self.is_of_other_host(&file) { ledger.remove(&Change::File(Box::new(file))) } else { Ok(()) }
     }
@@ -220,6 +245,15 @@ impl Undoer<'_> {
 
     pub(super) fn assess_addition(&self, path: &str, sha256: &str) -> Result<Assessment, StepError> {
         let Some((found, file)) = self.recorded(path)? else { return self.assess_unrecorded(path) };
+        match self.addition_of_host(&found, &file, sha256)? {
+            Some((_, Verdict::Delete)) => {
+                return Ok(Assessment::TakeOut(
+                    "the host had this text before the cluster; it is removed, and a copy is kept in /var/backups/muster",
+                ));
+            }
+            Some((_, Verdict::Stay(reason))) => return Ok(Assessment::OnRequest(reason)),
+            None => {}
+        }
         // A crash may have come between the removal of the text and that of the file.
         let is_emptied =
             found.content.is_empty() && file.original.is_none() && file.written.is_none() && !file.is_origin_unknown;
@@ -236,10 +270,14 @@ impl Undoer<'_> {
         let Some((found, mut file)) = self.recorded(path)? else {
             return self.after_change(&resolve(self.machine, path)?).await;
         };
-        self.keep_copy(&file.path, &found)?;
         self.remove_temporary_files(&file.path);
-        let content = without_addition(&file, &found, sha256);
-        write(self.machine, &file.path, &content, (found.access()[0], Ids::UNCHANGED))?;
+        if let Some((range, _)) = self.addition_of_host(&found, &file, sha256)? {
+            self.delete_text_of_host(&found, &file, range)?;
+        } else {
+            self.keep_copy(&file.path, &found)?;
+            let content = without_addition(&file, &found, sha256);
+            write(self.machine, &file.path, &content, (found.access()[0], Ids::UNCHANGED))?;
+        }
         reload_daemons(self.machine, &[&file.path]).await;
 
         file.additions.retain(|addition| digest(&addition.content) != sha256);

@@ -5,6 +5,7 @@ use std::path::Path;
 use muster_cloudinit::Step;
 
 use crate::apply::steps::Machine;
+use crate::apply::steps::undo::takeover::Occasion;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::apply) enum Assessment {
@@ -14,6 +15,8 @@ pub(in crate::apply) enum Assessment {
     WithFolder,
     /// Says what undoing it does.
     Undo(&'static str),
+    /// The same for what the host had before the cluster, so the plan asks.
+    TakeOut(&'static str),
     /// It is on a shared file system, and is undone when no node wants it any more.
     Shared,
     /// It is undone only if the user names it. Has the reason.
@@ -22,10 +25,13 @@ pub(in crate::apply) enum Assessment {
     Stays(&'static str),
 }
 
+#[derive(Clone, Copy)]
 pub(in crate::apply) struct Undoer<'a> {
     pub(in crate::apply) machine: &'a Machine,
     /// The private folder for scripts, and for copies of removed files.
     pub(in crate::apply) folder: &'a Path,
     /// The steps of the document that the items have left.
     pub(in crate::apply) wanted: &'a [Step],
+    /// Why the item at hand has left.
+    pub(in crate::apply) occasion: Occasion,
 }

@@ -77,6 +77,7 @@ pub(super) enum Stage {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
 pub(super) struct Entry {
     pub(super) content: Content,
     pub(super) mode: u32,
@@ -90,14 +91,22 @@ pub(super) struct Entry {
     /// What it has replaced. That has a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) original: Option<Content>,
+    /// Whether the host had one of its earlier versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) had_version: bool,
 }
 
 impl Entry {
+    /// Whether the host had the file as the cluster then declared it.
+    pub(super) fn is_taken_over(&self) -> bool {
+        self.original.as_ref().is_some_and(|original| self.had_version || original.is_same(&self.content))
+    }
+
     /// For something that exists at this path.
     pub(super) fn new(path: &Path, content: Content, is_own: bool) -> Result<Self, StepError> {
         let mode = path.symlink_metadata().map_err(StepError::read(path))?.mode() & 0o7777;
         let is_program = matches!(content, Content::File { .. }) && mode & 0o100 != 0 && starts_like_program(path);
-        Ok(Self { content, mode, is_program, is_own, is_obsolete: false, original: None })
+        Ok(Self { content, mode, is_program, is_own, is_obsolete: false, original: None, had_version: false })
     }
 }
 
@@ -228,9 +237,11 @@ impl<'a> Installed<'a> {
     /// A file that has been given to another account is that account's to change.
     pub(super) fn damage(&self, name: &Name, entry: &Entry) -> Result<Option<&'static str>, StepError> {
         let path = self.path(name);
+        // A file that replaces one of the host keeps its owner, unless the step names one.
+        let has_any_owner = self.manifest.is_exact && self.manifest.user.is_none() && entry.original.is_some();
         Ok(match path.symlink_metadata() {
             Err(_) => Some("is missing, and is restored"),
-            Ok(found) if Some(found.uid()) != self.manifest.user.or(Ids::own().user) => {
+            Ok(found) if !has_any_owner && Some(found.uid()) != self.manifest.user.or(Ids::own().user) => {
                 (self.manifest.is_exact && found.is_file()).then_some("has another owner, and is restored")
             }
             Ok(_) if !entry.is_program && !self.manifest.is_exact && entry.content != Content::Folder => None,

@@ -1,13 +1,15 @@
 //! Deletes the unchanged files of a manifest, and says why others stay.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use muster_cloudinit::Item;
+use muster_cloudinit::{Download, Item};
 use tokio::task::yield_now;
 
 use super::{Content, Entry, Installed, Name, Stage, is_empty, move_into_place};
 use crate::apply::steps::kinds::software::pip;
 use crate::apply::steps::safe_path::{Folder, SafePath};
+use crate::apply::steps::undo::takeover::{DELETED, HostVersion, PackageFiles, SetAside, Verdict};
 use crate::apply::steps::undo::{Assessment, Ledger, Undoer, undo_folder};
 use crate::apply::steps::{StepError, files};
 
@@ -24,7 +26,14 @@ pub(in crate::apply) fn assess(undoer: &Undoer<'_>, item: &Item, folder: &str) -
     } else if manifest.is_of_image {
         Assessment::OnRequest("it came with the image, and the node may be unable to download it again")
     } else {
-        Assessment::Undo("the unchanged files that the cluster has installed are deleted")
+        match installed.verdict(undoer, item) {
+            Some(Verdict::Delete) if installed.is_file => Assessment::TakeOut(DELETED),
+            Some(Verdict::Delete) => Assessment::TakeOut(
+                "its unchanged files are deleted; those that the host had before have copies in /var/backups/muster",
+            ),
+            Some(Verdict::Stay(reason)) => Assessment::OnRequest(reason),
+            None => Assessment::Undo("the unchanged files that the cluster has installed are deleted"),
+        }
     })
 }
 
@@ -43,6 +52,9 @@ pub(in crate::apply) async fn remove(
     installed.manifest.is_of_image = false;
     installed.write(Stage::Incomplete)?;
     files::remove_tree(&installed.staging_path())?;
+    if installed.verdict(undoer, item) == Some(Verdict::Delete) {
+        installed.take_out(|_| true)?;
+    }
     installed.delete(|_, _| true).await?;
     undoer.remove_empty_folders(&installed.folder)?;
 
@@ -55,6 +67,56 @@ pub(in crate::apply) async fn remove(
 }
 
 impl Installed<'_> {
+    /// `None` if the files of the host return. Those of a checkout would be a part of some other commit.
+    fn verdict(&self, undoer: &Undoer<'_>, item: &Item) -> Option<Verdict> {
+        let Item::Software { kind, folder } = item else { return None };
+        let mut replacing = self.manifest.entries.values().filter(|entry| entry.original.is_some());
+        let verdict = match kind.as_str() {
+            Download::COMMIT => replacing.next().map(|_| Verdict::Delete),
+            Download::FILE if replacing.any(Entry::is_taken_over) => {
+                Some(Verdict::of_file(self.machine, &self.machine.inside(folder), false))
+            }
+            _ => None,
+        };
+        verdict.filter(|_| undoer.ends_takeover_of(folder))
+    }
+
+    /// Saves what the chosen files have replaced, so that it does not return when they are deleted. Returns their number.
+    pub(in crate::apply) fn take_out(&mut self, is_chosen: impl Fn(&Name) -> bool) -> Result<usize, StepError> {
+        let packages = PackageFiles::new(self.machine, &self.folder);
+        let mut set_aside = SetAside::read(self.machine)?;
+        let mut names = Vec::new();
+        for (name, entry) in &self.manifest.entries {
+            if entry.original.is_none() || !is_chosen(name) {
+                continue;
+            }
+            let (path, backup) = (self.path(name), self.backup_path(name));
+            let Ok(saved) = backup.symlink_metadata() else { continue };
+            let is_edited = Content::at(&path)?.is_some() && !entry.content.is_at(&path)?;
+            if is_edited || Verdict::of_part(&packages, &path) != Verdict::Delete {
+                continue;
+            }
+            let access = [saved.mode() & 0o7777, saved.uid(), saved.gid()];
+            let version = fs_err::read_link(&backup).map_or(HostVersion::File { backup, access }, HostVersion::Link);
+            set_aside.add_file(self.machine, &path, version)?;
+            names.push(name.clone());
+        }
+        if names.is_empty() {
+            return Ok(0);
+        }
+
+        // They now count as files that have replaced nothing.
+        set_aside.write(self.machine)?;
+        for name in &names {
+            self.manifest.entries.entry(name.clone()).and_modify(|entry| entry.original = None);
+        }
+        Ledger::on(self.machine).put_record(&self.key, &self.manifest)?;
+        for backup in names.iter().map(|name| self.backup_path(name)) {
+            fs_err::remove_file(&backup).map_err(StepError::write(&backup))?;
+        }
+        Ok(names.len())
+    }
+
     /// Takes the chosen entries off the node and out of the manifest. Those that have to stay keep their entries.
     pub(in crate::apply) async fn delete(
         &mut self,
