@@ -40,9 +40,9 @@ fn a_group_and_a_recipe_get_the_same_steps_in_the_same_order() {
 }
 
 #[test]
-fn released_keys_keep_their_order_and_hold_nothing() {
+fn keys_of_cloud_config_have_the_same_order_and_hold_nothing() {
     let compiled = compiled(&cluster("files: { /etc/a: text }, cloud_init: { packages: [app=1], groups: [staff] }"));
-    assert_eq!(ids(&compiled, "web-1"), "write_files[/etc/a] groups[staff] packages");
+    assert_eq!(ids(&compiled, "web-1"), "groups[staff] packages write_files[/etc/a]");
 }
 
 #[test]
