@@ -164,6 +164,9 @@ mod systems {
     #[ignore = "soak systems"]
     fn packages_of_rpm_are_compared() {
         let lab = Lab::on(SshHosts::imitating(Imitation::Rocky9, 2, &[], &crate::program()));
+        for host in ["a1", "a2"] {
+            lab.hosts.run(host, "systemctl disable --now firewalld");
+        }
         describe(&lab, "hosts: [a1, a2]");
         lab.muster("up --yes").success();
         assert_eq!(assert_quiet(&lab), "lab: nothing unmanaged on 2 nodes\n");
