@@ -100,7 +100,7 @@ fn hosts_of_ansible_are_taken_over_without_a_restart_and_lose_what_leaves_the_fi
     lab.sandbox.write("site.yml", PLAYBOOK);
     let play = format!(
         "LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=1 {} -m ansible playbook -i a1,a2,a3 --ssh-common-args '-F {}' \
-         -e ansible_become_password={} site.yml",
+         -e '{{ansible_become_password: {}}}' site.yml",
         python.display(),
         lab.hosts.config().display(),
         lab.hosts.password()
@@ -175,9 +175,9 @@ fn a_revert_restores_the_host_and_a_removal_spares_only_the_owner() {
     let key = fs_err::read_to_string(lab.hosts.key().with_extension("pub")).unwrap();
     let owner = format!("asked: {{ groups: [sudo], ssh_authorized_keys: ['{}'] }}", key.trim());
 
-    let lockout = "cloud_init: { runcmd: [{ command: touch /etc/nologin, undo: rm -f /etc/nologin }] }";
-    lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}, {lockout}"));
+    lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}, cloud_init: {{ runcmd: [exit 1] }}"));
     assert_ne!(lab.muster("up --yes").code, 0);
+    assert!(!holds(&lab, "a1", "grep muster-config ~ada/.ssh/authorized_keys"), "the run was not reverted");
     assert_has_person_and_job(&lab, true);
 
     lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}"));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use muster_api::{ApplyEvent, ApplyRequest, ConfigPhase, EventBody, StepOutcome};
 use muster_cloudinit::edit::EditedCommands;
-use muster_cloudinit::{Document, Purpose, Step, StepId, StepKind};
+use muster_cloudinit::{Document, Purpose, Step};
 use muster_recipe::System;
 use muster_spec::DEFAULT_TIMEOUT;
 use muster_stdx::Backoff;
@@ -258,7 +258,7 @@ async fn way_in(node: &NodeRun<'_>, steps: &[Step]) -> WayIn {
         Applied::Unreadable => None,
         Applied::Known(former) => Some(former.steps.as_slice()),
     };
-    WayIn::for_edit(&node.run.config, desired, former, steps).await
+    WayIn::for_edit(node.run.config, desired, former, steps).await
 }
 
 fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop> {
