@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use muster_stdx::{FileLock, LockMode};
 use muster_sys::session::UserIds;
-use muster_task::{DataFile, SentFile, TaskSpec};
+use muster_task::{BundledFile, DataFile, TaskSpec};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
@@ -26,7 +26,7 @@ pub(crate) struct RunFolder {
 }
 
 impl RunFolder {
-    pub(crate) fn new<'a>(user: Option<&UserIds>, files: impl Iterator<Item = &'a SentFile>) -> io::Result<Self> {
+    pub(crate) fn new<'a>(user: Option<&UserIds>, files: impl Iterator<Item = &'a BundledFile>) -> io::Result<Self> {
         let on_disk =
             Some(PathBuf::from("/var/tmp")).filter(|folder| folder.is_dir() && std::env::var_os("TMPDIR").is_none());
         let parent = on_disk.unwrap_or_else(std::env::temp_dir);
@@ -82,7 +82,7 @@ fn create_open_folder(path: &Path) -> io::Result<()> {
     fs_err::set_permissions(path, mode(0o777))
 }
 
-fn write(folder: &Path, file: &SentFile, user: Option<&UserIds>) -> io::Result<()> {
+fn write(folder: &Path, file: &BundledFile, user: Option<&UserIds>) -> io::Result<()> {
     let path = folder.join(&file.path);
     path.parent().map_or(Ok(()), create_open_folder)?;
     let mut written = fs_err::OpenOptions::new().write(true).create_new(true).open(&path)?;

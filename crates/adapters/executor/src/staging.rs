@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use muster_task::{DataFile, Outcome, SentFile, SharedFile, Stream, TaskSpec};
+use muster_task::{BundledFile, DataFile, Outcome, SharedFile, Stream, TaskSpec};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -86,12 +86,12 @@ impl<'a> StagedRun<'a> {
     }
 
     /// Reads the small inputs of this item that are files of this machine, and leaves the others to be fetched.
-    fn take_small_inputs(&mut self) -> Vec<SentFile> {
+    fn take_small_inputs(&mut self) -> Vec<BundledFile> {
         let read = |input: &StagedFile| {
             let path = input.file.url.strip_prefix("file://").filter(|path| path.starts_with('/'))?;
             let metadata = fs_err::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
             let content = muster_stdx::read_at_most(fs_err::File::open(path).ok()?, SMALL_INPUT_BYTES_MAX).ok()??;
-            let mut file = SentFile::new(&input.file.path, content);
+            let mut file = BundledFile::new(&input.file.path, content);
             file.is_executable |= metadata.mode() & 0o100 != 0;
             Some(file)
         };

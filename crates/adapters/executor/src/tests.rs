@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use muster_containers::{Engine, Settings};
 use muster_sys::cgroup::Cgroups;
 use muster_task::{
-    Batch, Container, Ended, Outcome, OutputChunk, Resources, Run, RunId, SentFile, Stream, TaskId, TaskSpec,
+    Batch, BundledFile, Container, Ended, Outcome, OutputChunk, Resources, Run, RunId, Stream, TaskId, TaskSpec,
 };
 use muster_types::Redacted;
 use parking_lot::Mutex;
@@ -117,7 +117,7 @@ fn the_environment_includes_the_worker_s_unless_the_task_replaces_it() {
 #[test]
 fn a_failed_run_keeps_its_folder_with_the_sent_script_and_reports_its_last_error() {
     let script = b"#!/bin/sh\necho evidence >log; seq 100000 >&2; echo \"no $1\" >&2; exit 3\n".to_vec();
-    let files = vec![SentFile::new("bin/analyse", script)];
+    let files = vec![BundledFile::new("bin/analyse", script)];
     let mut task = assignment(TaskSpec { files, ..TaskSpec::new(&["bin/analyse", "{{.}}"]) });
     task.run.value = Some("liver".to_owned());
     let details = slot().run(&task, &Kept::default()).details;

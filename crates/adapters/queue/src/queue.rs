@@ -17,17 +17,17 @@ use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::bulk::rerun::{self, Rerun, RerunError};
 use crate::bulk::{BulkAction, Changed};
 use crate::driver::{Clock, Config, Driver};
 use crate::error::Fault;
-use crate::items::{self, ItemFilter};
 use crate::metrics::{Figures, QueueMetrics};
 use crate::outputs::Outputs;
 use crate::place::Place;
+use crate::read::items::{self, ItemFilter};
 use crate::read::{self, Filter};
 use crate::request::{Answer, Query, Request, Submission, Update};
 use crate::request_handlers::live;
-use crate::rerun::{self, Rerun, RerunError};
 use crate::rows::Text;
 use crate::schedules::{self, ScheduleEntry};
 

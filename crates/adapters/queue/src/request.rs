@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::bulk::{BulkAction, Changed};
 use crate::driver::Driver;
-use crate::rows::Text;
+use crate::rows::{Key, Text};
 
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, QueueError>>;
 
@@ -60,13 +60,6 @@ pub(crate) enum Update {
 pub struct Submission {
     pub(crate) tasks: Vec<(TaskSpec, Text)>,
     pub(crate) key: Option<Key>,
-}
-
-/// The client's idempotency key, with a digest of the request.
-#[derive(Debug, Clone)]
-pub(crate) struct Key {
-    pub(crate) text: String,
-    pub(crate) digest: Vec<u8>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,6 @@ use muster_task::{Attach, Ended, Items, Output, RunId, TaskId, TaskSet, TaskSpec
 
 use crate::error::Fault;
 use crate::facts::set_fact;
-use crate::request::Key;
 
 /// How long results are kept by default.
 pub(crate) const KEEP_MS: u64 = 7 * 24 * 60 * 60 * 1000;
@@ -14,6 +13,13 @@ pub(crate) const KEEP_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 pub(crate) const SUCCEEDED: i64 = 1;
 pub(crate) const FAILED: i64 = 2;
 const NEITHER: i64 = 3;
+
+/// The client's idempotency key, with a digest of the request.
+#[derive(Debug, Clone)]
+pub(crate) struct Key {
+    pub(crate) text: String,
+    pub(crate) digest: Vec<u8>,
+}
 
 /// A task in the form in which it is stored.
 #[derive(Debug, Clone, Default)]

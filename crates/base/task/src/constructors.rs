@@ -1,7 +1,7 @@
 //! Creates the parts of requests from their required fields. Users of the Rust client cannot write these types as literals.
 
 use crate::{
-    Batch, CancelRequest, Container, Items, Output, RerunRequest, ScheduleRequest, SentFile, TaskSet, TaskSpec,
+    Batch, BundledFile, CancelRequest, Container, Items, Output, RerunRequest, ScheduleRequest, TaskSet, TaskSpec,
 };
 
 impl TaskSpec {
@@ -48,7 +48,7 @@ impl RerunRequest {
     }
 }
 
-impl SentFile {
+impl BundledFile {
     /// A script with `#!` and a compiled program are executable.
     pub fn new(path: impl Into<String>, content: Vec<u8>) -> Self {
         let is_executable = content.starts_with(b"#!") || content.starts_with(b"\x7fELF");

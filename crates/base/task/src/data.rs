@@ -22,7 +22,7 @@ pub struct DataFile {
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
-pub struct SentFile {
+pub struct BundledFile {
     /// Relative, and without `..`.
     pub path: String,
     /// Required. It is left out where a task is shown.
@@ -51,7 +51,7 @@ pub enum DataError {
     Twice(String),
 }
 
-impl SentFile {
+impl BundledFile {
     /// The limit for the paths and contents of all files of a task.
     pub const BYTES_MAX: usize = 1 << 20;
 

@@ -22,7 +22,7 @@ pub use api::{
     CancelRequest, ForecastView, LogEvent, Progress, RerunRequest, RerunResult, ScheduleRequest, ScheduleView,
     TaskPage, Tasks,
 };
-pub use data::{DataError, DataFile, SentFile};
+pub use data::{BundledFile, DataError, DataFile};
 pub use ids::{RunId, TaskId, TaskIdError, WorkerId};
 pub use outcome::{Ended, Outcome, SharedFile};
 pub use output::Output;

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::template::TemplateError;
-use crate::{DataError, DataFile, RetryRule, SentFile, TaskId, TaskIdError};
+use crate::{BundledFile, DataError, DataFile, RetryRule, TaskId, TaskIdError};
 
 /// The placeholder for the item in a command: `["convert", "{{.}}"]`.
 pub(crate) const ITEM_MARK: &str = "{{.}}";
@@ -51,7 +51,7 @@ pub struct TaskSpec {
     pub submitted_from: Option<String>,
     /// Scripts and other small files that are sent with the task, and written to the folder of each run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub files: Vec<SentFile>,
+    pub files: Vec<BundledFile>,
     /// Fetched before each run. With files, inputs or outputs, a task without `directory` runs in a new, empty folder.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<DataFile>,
@@ -432,7 +432,7 @@ impl TaskSpec {
             self.check_placeholders()?;
         }
         self.inputs.iter().chain(&self.outputs).try_for_each(DataFile::check)?;
-        SentFile::check_all(&self.files, &self.inputs)?;
+        BundledFile::check_all(&self.files, &self.inputs)?;
         if !self.files.is_empty() && self.works_in_shared_folder() {
             return Err(SpecError::FilesInSharedFolder);
         }

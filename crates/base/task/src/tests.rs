@@ -83,12 +83,12 @@ fn items_that_would_spoil_results_are_refused() {
 #[test]
 fn sent_files_are_checked() {
     let check = |files| TaskSpec { files, ..TaskSpec::new(&["a"]) }.check();
-    let file = |path: &str, bytes| SentFile::new(path, vec![0; bytes]);
+    let file = |path: &str, bytes| BundledFile::new(path, vec![0; bytes]);
     assert_eq!(check(vec![file("a", 1), file("lib/b", 1000)]), Ok(()));
-    assert_eq!(check(vec![file("a", SentFile::BYTES_MAX)]), Err(DataError::TooLarge.into()));
+    assert_eq!(check(vec![file("a", BundledFile::BYTES_MAX)]), Err(DataError::TooLarge.into()));
     assert_eq!(check(vec![file("a", 1), file("./a", 1)]), Err(DataError::Twice("./a".to_owned()).into()));
     assert_eq!(check(vec![file("../a", 1)]), Err(DataError::Path("../a".to_owned()).into()));
-    let shown = SentFile { content: None, ..file("a", 1) };
+    let shown = BundledFile { content: None, ..file("a", 1) };
     assert_eq!(check(vec![shown]), Err(DataError::NoContent("a".to_owned()).into()));
 }
 

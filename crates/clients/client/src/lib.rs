@@ -38,10 +38,10 @@ pub mod api {
 /// The types of tasks and schedules.
 pub mod task {
     pub use muster_task::{
-        Attach, Batch, CancelRequest, Container, DataError, DataFile, Dependency, DependsOn, Failure, ForecastView,
-        ItemCounts, ItemPage, ItemView, Items, Limit, LogEvent, Outcome, Output, Progress, QueueName, QueueStats,
-        RerunRequest, RerunResult, Resources, RetryRule, RunDetails, RunId, RunView, ScheduleRequest, ScheduleView,
-        SentFile, SpecError, Stream, TaskId, TaskPage, TaskSet, TaskSpec, TaskState, TaskView, Tasks, WorkerId,
+        Attach, Batch, BundledFile, CancelRequest, Container, DataError, DataFile, Dependency, DependsOn, Failure,
+        ForecastView, ItemCounts, ItemPage, ItemView, Items, Limit, LogEvent, Outcome, Output, Progress, QueueName,
+        QueueStats, RerunRequest, RerunResult, Resources, RetryRule, RunDetails, RunId, RunView, ScheduleRequest,
+        ScheduleView, SpecError, Stream, TaskId, TaskPage, TaskSet, TaskSpec, TaskState, TaskView, Tasks, WorkerId,
         WorkerView,
     };
 }

@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use muster_app::error::Failure;
-use muster_task::{DataError, SentFile};
+use muster_task::{BundledFile, DataError};
 
 /// A path below the current folder has the same place in the folder of a run. Of other paths, only the last part is used.
-pub fn read(paths: &[PathBuf]) -> Result<Vec<SentFile>, Failure> {
+pub fn read(paths: &[PathBuf]) -> Result<Vec<BundledFile>, Failure> {
     let mut pending = Vec::new();
     for path in paths.iter().rev() {
         if path.to_string_lossy().contains("{{") {
@@ -28,7 +28,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<SentFile>, Failure> {
 
     let too_large =
         |path: &Path| Failure::usage(DataError::TooLarge, format!("the limit is reached at {}", path.display()));
-    let (mut files, mut room) = (Vec::new(), SentFile::BYTES_MAX);
+    let (mut files, mut room) = (Vec::new(), BundledFile::BYTES_MAX);
     while let Some((path, place)) = pending.pop() {
         // Folders count too, so that a loop of links ends.
         room = room.checked_sub(place.as_os_str().len()).ok_or_else(|| too_large(&path))?;
@@ -50,7 +50,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<SentFile>, Failure> {
         let content =
             muster_stdx::read_at_most(fs_err::File::open(&path)?, room as u64)?.ok_or_else(|| too_large(&path))?;
         room -= content.len();
-        let mut file = SentFile::new(name, content);
+        let mut file = BundledFile::new(name, content);
         file.is_executable |= metadata.permissions().mode() & 0o100 != 0;
         files.push(file);
     }

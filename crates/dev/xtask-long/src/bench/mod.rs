@@ -17,7 +17,6 @@ mod services;
 mod slurm;
 mod ssh;
 mod state;
-mod sweep;
 mod tasks;
 mod vms;
 mod vpn;
@@ -83,7 +82,7 @@ enum Name {
     /// Tasks per second, latency, and a million waiting tasks; compared with `HyperQueue`, Celery, `xargs` and plain spawning
     Tasks(tasks::Args),
     /// A script that is sent along, over 2,000 small files; compared with GNU parallel
-    Sweep(sweep::Args),
+    Sweep(tasks::sweep::Args),
     /// The state in `PostgreSQL` compared with `SQLite`: tasks per second, 100 clusters of 200 nodes, and a takeover
     State(state::Args),
     /// Failover, restart and drain of a service on three nodes; compared with Corosync and Pacemaker
@@ -133,7 +132,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Metal(metal) => ("metal", metal::run(metal, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
-        Name::Sweep(sweep) => ("sweep", sweep::run(sweep, &program)?),
+        Name::Sweep(sweep) => ("sweep", tasks::sweep::run(sweep, &program)?),
         Name::State(state) => ("state", state::run(state, &program)?),
         Name::Services(services) => ("services", services::run(services, &program)?),
         Name::Data(data) => ("data", data::run(data, &program)?),

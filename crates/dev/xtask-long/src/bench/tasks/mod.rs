@@ -1,6 +1,8 @@
 //! Measures the task queue: programs per second, latency, and the cost of a million waiting tasks; compared with `HyperQueue`,
 //! Celery, `xargs` and plain spawning.
 
+pub(super) mod sweep;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

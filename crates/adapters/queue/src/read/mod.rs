@@ -1,5 +1,7 @@
 //! Reads tasks for display: rows of the database, and for unfinished tasks the live state of the queue.
 
+pub(crate) mod items;
+
 use std::fmt::Write as _;
 use std::sync::Arc;
 

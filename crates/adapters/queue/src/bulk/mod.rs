@@ -1,5 +1,7 @@
 //! Cancels, reruns and deletes many tasks, a few thousand per transaction, so that other requests need not wait for all.
 
+pub(crate) mod rerun;
+
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
@@ -8,10 +10,10 @@ use muster_queue_port::QueueError;
 use muster_sql::params;
 use muster_task::{TaskId, TaskSet};
 
+use crate::bulk::rerun::Rerun;
 use crate::driver::Driver;
 use crate::error::Fault;
 use crate::request::Answer;
-use crate::rerun::Rerun;
 use crate::rows::{integer, natural};
 
 /// Tasks per transaction, which takes some milliseconds.

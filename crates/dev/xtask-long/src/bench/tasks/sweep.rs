@@ -7,10 +7,10 @@ use anyhow::{Result, ensure};
 use muster_testkit::{Sandbox, guide, wait_for};
 use nix::sys::signal::Signal;
 
-use super::tasks::best;
+use super::best;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(in crate::bench) struct Args {
     /// Number of files
     #[arg(long, default_value_t = 2000)]
     files: u32,
@@ -28,7 +28,7 @@ const METHOD: &str = "Method: a script of the shell reads one small file and pri
     last row, Muster also stores a file of each run in a folder, by a process of its own. Each time is that of the commands, from \
     submission to the end.";
 
-pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
+pub(in crate::bench) fn run(args: &Args, program: &Path) -> Result<String> {
     let sandbox = Sandbox::new(program);
     let shell = |script: &str| guide::shell(&sandbox, script).wait_within(LIMIT);
     let version = shell("parallel --version").stdout;

@@ -1,5 +1,7 @@
 //! Handles requests of workers, and keeps them waiting until there is work.
 
+mod shared_files;
+
 use std::collections::BTreeSet;
 
 use muster_queue::{Answer as Next, Now};
