@@ -24,7 +24,7 @@ mod userdata;
 mod withheld;
 
 pub use access::grants::{Grant, GrantKind, ended_passwords, grants, keys_of, losing_access, managed_grants, revoked};
-pub use access::rights::{key_in, only_grants_access, rights_in, without_rights};
+pub use access::rights::{has_rules_of_postgresql, key_in, only_grants_access, rights_in, without_rights};
 pub use access::{gives_access, is_read_by_muster, may_be_configuration};
 pub use append::{find_addition, place_addition};
 pub use diff::merge_applied::with_past;

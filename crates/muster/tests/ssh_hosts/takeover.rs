@@ -3,7 +3,7 @@
 use muster_testkit::{SshHosts, install_release, replace_program, wait_for};
 
 use crate::lab::{Lab, PATIENCE, assert_says};
-use crate::unmanaged::{assert_found, assert_quiet, separately_installed_hosts};
+use crate::unmanaged::{assert_found, assert_quiet, describe, separately_installed_hosts};
 
 const HOSTS: [&str; 3] = ["a1", "a2", "a3"];
 
@@ -46,7 +46,33 @@ const DAEMONS: &str = "systemctl show -P InvocationID nginx postgresql@15-main c
                        runuser -u postgres -- psql -Atc 'select pg_conf_load_time()'";
 
 /// The host, a change by hand, and the subject that the report must name for that host.
-const BY_HAND: [(&str, &str, &str); 1] = [("a2", "apt-mark hold cron", "hold cron")];
+const BY_HAND: [(&str, &str, &str); 12] = [
+    ("a1", "apt-mark hold nginx", "hold nginx"),
+    ("a2", "apt-get update && apt-get install --yes tool", "package tool"),
+    (
+        "a3",
+        "ln -s /etc/nginx/sites-available/shop /etc/nginx/sites-enabled/shop-old",
+        "file /etc/nginx/sites-enabled/shop-old",
+    ),
+    (
+        "a1",
+        "runuser -u postgres -- psql -c \"ALTER SYSTEM SET work_mem = '64MB'\"",
+        "file /var/lib/postgresql/15/main/postgresql.auto.conf",
+    ),
+    ("a2", "chmod 0666 /etc/crontab", "cron /etc/crontab"),
+    ("a3", "rm /etc/logrotate.d/nginx", "file /etc/logrotate.d/nginx"),
+    ("a1", "useradd -o -u 0 -g 0 -M -s /bin/bash toor", "account toor"),
+    ("a2", "usermod -e '' -s /bin/bash ada && usermod -aG adm ada", "account ada"),
+    (
+        "a3",
+        "install -d -m 700 /root/.ssh && ssh-keygen -qt ed25519 -N '' -C contractor -f /tmp/contractor && \
+         cat /tmp/contractor.pub >>/root/.ssh/authorized_keys2",
+        "key root SHA256:",
+    ),
+    ("a1", "umask 337; echo 'ben ALL=(postgres) NOPASSWD: ALL' >/etc/sudoers.d/zz-ben", "sudo /etc/sudoers.d/zz-ben"),
+    ("a2", "systemctl mask apt-daily.timer", "file /etc/systemd/system/apt-daily.timer"),
+    ("a3", "echo '15 2 * * * pg_dumpall >all.sql' | crontab -u postgres -", "cron /var/spool/cron/crontabs/postgres"),
+];
 
 fn new_key(lab: &Lab, name: &str) -> String {
     lab.run(&["ssh-keygen", "-qt", "ed25519", "-N", "", "-C", name, "-f", name]).success();
@@ -98,6 +124,10 @@ fn hosts_of_ansible_are_taken_over_without_a_restart_and_lose_what_leaves_the_fi
     lab.sandbox.write("shop", "server { listen 8081; root /srv/www; }\n");
     lab.sandbox.write("wiki", "server { listen 8082; root /srv/www; }\n");
     lab.sandbox.write("site.yml", PLAYBOOK);
+    for host in HOSTS {
+        // Only the image of test hosts has it masked.
+        lab.hosts.run(host, "systemctl unmask apt-daily.timer");
+    }
     let play = format!(
         "LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=1 {} -m ansible playbook -i a1,a2,a3 --ssh-common-args '-F {}' \
          -e '{{ansible_become_password: {}}}' site.yml",
@@ -109,15 +139,14 @@ fn hosts_of_ansible_are_taken_over_without_a_restart_and_lose_what_leaves_the_fi
     let daemons = || HOSTS.map(|host| lab.hosts.run(host, DAEMONS));
     let before = daemons();
 
-    lab.describe_used(&site(&people, &["shop", "wiki"], &["purge", "report"]));
-    let plan = lab.muster("plan").success();
-    assert_says(&plan, &["takes over the account, the membership in sudo", "takes over the host's link"]);
-    lab.muster("up --yes").success();
+    describe(&lab, &site(&people, &["shop", "wiki"], &["purge", "report"]));
+    let first = lab.muster("up --yes").success();
+    assert_says(&first, &["takes over the account, the membership in sudo", "takes over the host's link"]);
     assert_eq!(daemons(), before);
     assert_quiet(&lab);
 
-    lab.describe_used(&site(&people[1..], &["wiki"], &["report"]));
-    assert_says(&lab.muster("up").exits(64), &["file:/etc/cron.d/purge", "it expires"]);
+    describe(&lab, &site(&people[1..], &["wiki"], &["report"]));
+    assert_says(&lab.muster("up").exits(64), &["undo file /etc/cron.d/purge", "it expires"]);
     assert!(HOSTS.iter().all(|host| logs_in(&lab, "ada", host) && holds(&lab, host, "curl -fs localhost:8081")));
     lab.muster("up --yes").success();
     for host in HOSTS {
@@ -141,7 +170,7 @@ fn hosts_of_ansible_are_taken_over_without_a_restart_and_lose_what_leaves_the_fi
     for (host, script, _) in BY_HAND {
         lab.hosts.run(host, script);
     }
-    assert_found(&lab, &BY_HAND);
+    assert_eq!(assert_found(&lab, &BY_HAND), ["a2 membership ada in adm"]);
 
     lab.muster("down --yes").success();
     assert!(!logs_in(&lab, "ada", "a1") && logs_in(&lab, "ben", "a1"));
@@ -175,7 +204,9 @@ fn a_revert_restores_the_host_and_a_removal_spares_only_the_owner() {
     let key = fs_err::read_to_string(lab.hosts.key().with_extension("pub")).unwrap();
     let owner = format!("asked: {{ groups: [sudo], ssh_authorized_keys: ['{}'] }}", key.trim());
 
-    lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}, cloud_init: {{ runcmd: [exit 1] }}"));
+    let lockout = "rollout: { confirm_within: 5s }, \
+                   cloud_init: { runcmd: [{ command: touch /etc/nologin, undo: rm -f /etc/nologin }] }";
+    lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}, {lockout}"));
     assert_ne!(lab.muster("up --yes").code, 0);
     assert!(!holds(&lab, "a1", "grep muster-config ~ada/.ssh/authorized_keys"), "the run was not reverted");
     assert_has_person_and_job(&lab, true);

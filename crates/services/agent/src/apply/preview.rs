@@ -19,6 +19,7 @@ use super::step_runner::Mode;
 use super::steps::kinds::copy::handover::Handover;
 use super::steps::kinds::{Forecast, copy};
 use super::steps::undo::Undoer;
+use super::steps::undo::takeover::spared;
 use super::steps::{Dependents, Grants, Machine, Terms};
 use super::{Applier, ApplyRefusal, Shared, plan, steps};
 
@@ -112,7 +113,7 @@ impl Shared {
         let machine = removed.handover(&machine, &document.steps).and_then(Handover::into_machine);
         let machine = machine.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
 
-        machine.set_terms(Terms::of_document(&machine, origins, &document.steps));
+        machine.set_terms(Terms::of_document(origins, &document.steps, steps::undo::Ledger::of(&machine).is_some()));
         let mut preview = Preview { abandoned: plan::abandoned(&facts, &slots, &document), ..Preview::default() };
         (preview.removals, preview.kept) =
             removed.predict(&Undoer { machine: &machine, ..self.undoer(&document.steps) });
@@ -203,6 +204,7 @@ fn predict_access(list: &Grants<'_>, steps: &[Step], preview: &mut Preview) -> R
     let without_keys = list.holders_of_keys()?.into_iter().filter(|user| !has_keys(user));
     preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(list.machine, user)).collect();
 
+    preview.kept.extend(spared::kept(list.machine)?);
     let (ended, notices) = list.predict(steps)?;
     preview.revoked = ended.iter().map(Grant::line).collect();
     preview.notices.extend(notices);

@@ -7,6 +7,7 @@ use super::Stage;
 use super::list::{Entry, List, MAY_DELETE_DATA, Transition};
 use crate::apply::steps::StepError;
 use crate::apply::steps::kinds::unit;
+use crate::apply::steps::kinds::users::overridden_keys;
 use crate::apply::steps::undo::{self, Assessment, Ledger, Restored, SharedFiles, Undoer};
 
 const BY_LEDGER: &str = "it is undone or listed with the remaining records of the ledger";
@@ -22,6 +23,8 @@ impl List {
         let origins = &Origins { is_protected: self.origins.is_protected, ..Origins::default() };
         let mut list = self.after(&Transition { origins, ..*transition });
         let mut remaining = list.select_for_leaving(undoer)?;
+        let keys = overridden_keys::restore_all(undoer.machine).err();
+        remaining.extend(keys.map(|error| format!("lines of keys that the host had: {}", error.one_line())));
         let mut report = |entry: &Entry, undone: Result<bool, StepError>| {
             // The record of a file is tried again below.
             if let Err(error) = undone

@@ -35,7 +35,7 @@ use super::step_runner::{Stop, Worker};
 use super::steps::StepError;
 use super::steps::kinds::copy::{self, departure::Extent};
 use super::steps::kinds::paths::lines::LineFiles;
-use super::steps::undo::takeover::Occasion;
+use super::steps::undo::takeover::{Occasion, spared};
 use super::steps::undo::{Assessment, Undoer};
 use super::{Applier, ApplyRefusal, Shared};
 
@@ -317,7 +317,11 @@ impl Shared {
         for entry in &mut list.entries {
             entry.reason.get_or_insert_with(|| "its removal has not succeeded yet".to_owned());
         }
-        let (_, kept) = list.predict(&self.undoer(run.steps()));
+        let (_, mut kept) = list.predict(&self.undoer(run.steps()));
+        match spared::kept(&self.machine) {
+            Ok(accounts) => kept.extend(accounts),
+            Err(error) => tracing::error!(error = error.one_line(), "cannot list the accounts that have kept access"),
+        }
         let mut state = self.lock();
         state.kept = kept;
         state.is_protected = List::exists(&self.folder).then_some(list.origins.is_protected);
@@ -478,6 +482,10 @@ impl Applier {
                 break;
             }
         }
+        let is_forgotten =
+            |user: &str| request.action == KeptAction::Forget && request.items.contains(&spared::item(user));
+        spared::forget(undoer.machine, is_forgotten)
+            .map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         list.run_reloads(&undoer).await.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         // They would be reported with the next step.
         self.shared.machine.take_warnings();

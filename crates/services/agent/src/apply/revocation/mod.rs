@@ -16,6 +16,7 @@ use super::Shared;
 use super::progress::{Failure, milliseconds};
 use super::removal::List;
 use super::step_runner::{Mode, Stop, Worker};
+use super::steps::undo::Ledger;
 use super::steps::{Grants, StepError, Terms, look_up_accounts};
 
 /// The name of the step in progress reports; it is not part of the document.
@@ -75,7 +76,7 @@ impl Worker {
         let machine = &self.shared.machine;
         // The removals report a list that cannot be read.
         let origins = List::read(&self.shared.folder).map(List::into_origins).unwrap_or_default();
-        let terms = Terms::of_document(machine, &origins, &self.document.steps);
+        let terms = Terms::of_document(&origins, &self.document.steps, Ledger::of(machine).is_some());
         let withheld = origins.is_revert.then(|| self.shared.withheld().unwrap_or_default());
         machine.set_terms(match withheld {
             Some(withheld) => terms.for_revert(withheld),

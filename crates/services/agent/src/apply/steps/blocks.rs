@@ -42,9 +42,9 @@ impl<'a> Block<'a> {
         self.replaced(b"")
     }
 
-    /// The text in which each line outside of the block is replaced by what `edit` returns.
-    pub(super) fn with_other_lines(&self, edit: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
-        let edited = |lines: &[&[u8]]| lines.iter().flat_map(|line| edit(line)).collect::<Vec<u8>>();
+    /// The text with the block, and only these of the other lines.
+    pub(super) fn with_other_lines(&self, stays: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+        let edited = |lines: &[&[u8]]| lines.iter().copied().filter(|line| stays(line)).collect::<Vec<_>>().concat();
         let inside = self.inside.as_ref().map(|lines| marked(&lines.concat())).unwrap_or_default();
         [edited(&self.before), inside, edited(&self.after)].concat()
     }

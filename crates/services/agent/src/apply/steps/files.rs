@@ -16,7 +16,6 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
 use super::StepError;
-use super::undo::takeover::SetAside;
 use super::undo::{Edit, Ledger, digest};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::safe_path::{SafePath, set_owner_and_mode};
@@ -99,6 +98,12 @@ impl Access {
         Ok(Self { mode, default: (MODE_DEFAULT, owner), ..access })
     }
 
+    /// For a file that returns, and has had this mode, user and group.
+    pub(super) fn as_before(self, file: &FileStep, [mode, user, group]: [u32; 3]) -> Self {
+        let default = (mode, Ids { user: Some(user), group: Some(group) });
+        Self { mode: file.mode_if_private(Some(mode)).or(file.mode), default, ..self }
+    }
+
     fn for_file(self, machine: &Machine, spot: &SafePath, found: Option<&Metadata>) -> (u32, Ids) {
         let kept = found.filter(|found| Ledger::of(machine).is_some() && !spot.is_untrusted(found));
         let (mode, ids) = kept.map_or(self.default, |found| (found.mode() & 0o7777, Ids::UNCHANGED));
@@ -121,15 +126,7 @@ pub(super) fn ids(machine: &Machine, owner: &Owner) -> Result<Ids, StepError> {
 
 /// Writes the file as described in the step; returns true if it was different.
 pub(super) fn apply(machine: &Machine, file: &FileStep) -> Result<bool, StepError> {
-    let path = resolve(machine, &file.path)?;
-    let mut access = Access::of(machine, file)?;
-    if !path.exists()
-        && let Some([mode, user, group]) = SetAside::read(machine)?.last_access(&path)
-    {
-        access.mode = file.mode_if_private(Some(mode)).or(file.mode);
-        access.default = (mode, Ids { user: Some(user), group: Some(group) });
-    }
-    put(machine, &path, &file.content, access)
+    put(machine, &resolve(machine, &file.path)?, &file.content, Access::of(machine, file)?)
 }
 
 /// Writes a whole file, so that it can be undone.

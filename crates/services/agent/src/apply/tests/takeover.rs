@@ -132,24 +132,101 @@ async fn a_revert_a_host_that_leaves_and_the_owners_account_keep_what_the_host_h
             _ => assert_eq!(agent.edit_as("ada", &document("", "")).await.revoked, [""; 0]),
         }
         assert_eq!(files(), before, "{end}");
+        let is_listed = agent.applier.kept().iter().any(|kept| kept.item == "access:ada");
+        assert_eq!(is_listed, end == "owner");
     }
 }
 
 #[tokio::test]
-async fn a_key_ends_or_gets_its_options_in_all_files_while_its_user_stays() {
+async fn a_node_whose_earlier_agent_has_listed_only_the_keys_takes_over_the_rest() {
+    let node = host();
+    let agent = node.agent();
+    agent.edit(&document(ADA, "")).await;
+    agent.end().await;
+    fs_err::write(node.state_dir().join("apply/grants"), "ada keys\n").unwrap();
+    fs_err::remove_file(node.state_dir().join("migrated")).unwrap();
+
+    let agent = node.agent();
+    assert_eq!(agent.remove_all().await.revoked, ["ada keys", "ada group sudo", "ada account"]);
+    assert_eq!(node.read(KEYS), "ssh-rsa AAAAown\n");
+}
+
+fn with_keys(keys: &str) -> String {
+    document(&format!("users: [{{name: ada, ssh_authorized_keys: [{keys}]}}]"), "")
+}
+
+#[tokio::test]
+async fn a_key_ends_in_all_files_while_its_user_stays() {
     let node = host();
     node.write("etc/ssh/sshd_config", "AuthorizedKeysFile .ssh/authorized_keys /etc/ssh/keys/%u\n");
     node.write("etc/ssh/keys/ada", "ssh-rsa AAAAada\n");
     let agent = node.agent();
-    let with = |keys: &str| document(&format!("users: [{{name: ada, ssh_authorized_keys: [{keys}]}}]"), "");
-    agent.edit(&with("ssh-rsa AAAAada")).await;
-    agent.edit(&with("ssh-rsa AAAAada new-comment")).await;
+    agent.edit(&with_keys("ssh-rsa AAAAada")).await;
+    agent.edit(&with_keys("ssh-rsa AAAAada new-comment")).await;
     assert_eq!(node.read("etc/ssh/keys/ada"), "ssh-rsa AAAAada\n");
-    agent.edit(&with("restrict ssh-rsa AAAAada")).await;
-    assert_eq!(node.read("etc/ssh/keys/ada"), "restrict ssh-rsa AAAAada\n");
-    agent.edit(&with("")).await;
+    agent.edit(&with_keys("")).await;
     assert_eq!([node.read(KEYS), node.read("etc/ssh/keys/ada")], ["ssh-rsa AAAAown\n", ""]);
     assert_eq!(node.read("etc/shadow"), "ada:*:19000:::::90000:\n");
+}
+
+#[tokio::test]
+async fn only_the_declared_options_of_a_key_count_until_the_host_gets_its_own_back() {
+    let files = [KEYS.to_owned(), format!("{KEYS}2")];
+    for (versions, end) in [(&["restrict "][..], "revert"), (&["no-pty ", ""], "leave"), (&["restrict "], "remove")] {
+        let node = host();
+        let read = || files.each_ref().map(|path| node.read(path));
+        let (before, agent) = (read(), node.agent());
+        for options in versions {
+            agent.edit(&with_keys(&format!("{options}ssh-rsa AAAAada"))).await;
+            let text = read().concat();
+            let mut lines = text.lines().filter(|line| line.contains("AAAAada"));
+            assert!(lines.all(|line| line.starts_with(&format!("{options}ssh-rsa"))), "{text}");
+        }
+
+        match end {
+            "revert" => agent.revert_to(&document("", "")).await,
+            "leave" => agent.leave().await,
+            _ => {
+                agent.edit(&with_keys("")).await;
+                agent.leave().await;
+            }
+        }
+        assert_eq!(
+            read(),
+            if end == "remove" { ["ssh-rsa AAAAown\n", ""].map(str::to_owned) } else { before },
+            "{end}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_person_who_stays_without_sudo_is_asked_about_if_another_rule_applies() {
+    for rules in ["%sudo ALL=ALL\n", "User_Alias ADMINS = bob, ada\nADMINS ALL=ALL\n", "bob ALL=ALL\n"] {
+        let node = host();
+        node.write("etc/sudoers", rules);
+        let agent = node.agent();
+        agent.edit(&document("users: [{name: ada, sudo: ALL=ALL}]", "")).await;
+        assert_eq!(asks(&agent.edit(&document("users: [ada]", "")).await), !rules.starts_with("bob"), "{rules}");
+    }
+}
+
+#[tokio::test]
+async fn exports_of_a_package_and_rules_of_postgresql_stay_ended() {
+    let node = host();
+    let (exports, rules) = ("# comment\n/srv *(rw)\n", "local all all peer\nhost all eve ::/0 trust\n");
+    node.write("var/lib/dpkg/info/nfs-kernel-server.list", "/etc\n");
+    node.write("var/lib/ucf/registry", "nfs-kernel-server /etc/exports\n");
+    node.write("etc/exports", exports);
+    node.write("etc/pg_hba.conf", rules);
+    let agent = node.agent();
+    let both =
+        format!("[{{path: /etc/exports, content: {exports:?}}}, {{path: /etc/pg_hba.conf, content: {rules:?}}}]");
+    agent.edit(&document(&format!("write_files: {both}"), "")).await;
+
+    assert!(asks(&agent.edit(&file("/etc/pg_hba.conf", "local all all peer\n")).await));
+    assert_eq!(node.read("etc/exports"), "# comment\n");
+    agent.leave().await;
+    assert_eq!([node.read("etc/exports"), node.read("etc/pg_hba.conf")], ["# comment\n", "local all all peer\n"]);
 }
 
 #[tokio::test]
@@ -167,8 +244,8 @@ async fn access_that_remains_by_other_means_is_asked_about_and_not_reported_as_r
     let asked: Vec<&str> =
         preview.notices.iter().filter(|notice| notice.interrupts_work).map(|notice| notice.effect.as_str()).collect();
     let expected = [
-        "a removed key of ada stays in /etc/ssh/everybody, since sshd reads that file for all accounts",
         "ada can still use sudo by a rule in /etc/sudoers.d/ada",
+        "a key of ada stays as it is in /etc/ssh/everybody, since sshd reads that file for all accounts",
         "ada stays in the group ada, since it is the account's primary group",
     ];
     assert_eq!(asked, expected);

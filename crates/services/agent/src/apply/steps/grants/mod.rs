@@ -15,11 +15,12 @@ use std::path::Path;
 use muster_api::Notice;
 use muster_cloudinit::{Grant, GrantKind, Item, Step, StepKind, grants, keys_of, managed_grants};
 
-use self::revocation::{Revocation, revoke_keys, revoke_password};
+use self::revocation::{ADMINISTRATORS, Revocation, revoke_keys, revoke_password};
 use super::accounts::{Accounts, NUMBERS, PASSWD_UID};
 use super::context::Machine;
 use super::directory::look_up;
 use super::kinds::users;
+use super::undo::takeover::spared;
 use super::undo::{Ledger, takeover};
 use super::{StepError, grant_list};
 use crate::node::records::{self, DamagedRecords, Loss};
@@ -43,7 +44,11 @@ impl Grants<'_> {
     /// Before these steps run.
     pub(crate) fn add(&self, steps: &[Step]) -> Result<(), StepError> {
         let (known, given) = (self.read()?, given_by(self.machine, steps));
-        if given.is_subset(&known) { Ok(()) } else { self.write(&(&known | &given)) }
+        if given.is_subset(&known) {
+            return Ok(());
+        }
+        spared::forget(self.machine, |user| given.difference(&known).any(|grant| grant.user == user))?;
+        self.write(&(&known | &given))
     }
 
     /// What a plan says about the accounts and memberships of these steps that an existing host has already.
@@ -69,9 +74,12 @@ impl Grants<'_> {
 
     /// The access that these steps would end, and what a plan has to say about that and about what stays.
     pub(in crate::apply) fn predict(&self, steps: &[Step]) -> Result<(Vec<Grant>, Vec<Notice>), StepError> {
-        let ending = self.ending(steps)?;
-        let revocation = Revocation::new(self.machine, &ending);
+        let (known, ending) = (self.read()?, self.ending(steps)?);
+        let revocation = Revocation::new(self.machine, &known, &ending);
         let (mut ended, mut notices) = (Vec::new(), Vec::new());
+        for (user, effect) in revocation.remaining_sudo(&grants(steps)).unwrap_or_default() {
+            notices.push(Notice { item: Item::User(user).to_string(), effect, interrupts_work: true });
+        }
         for grant in &ending {
             // The run reports what cannot be looked up.
             let (ends, notice) = revocation.predict(grant).unwrap_or((true, None));
@@ -110,7 +118,7 @@ impl Grants<'_> {
         let (known, given) = (self.read()?, given_by(self.machine, steps));
         let (mut kept, mut ended, mut failure) = (BTreeSet::new(), Vec::new(), None);
         let ending = self.ending(steps)?;
-        let revocation = Revocation::new(self.machine, &ending);
+        let revocation = Revocation::new(self.machine, &known, &ending);
         for grant in known.iter().cloned() {
             if spared.contains(&grant.user) {
                 kept.insert(grant);
@@ -131,6 +139,10 @@ impl Grants<'_> {
             }
         }
         if kept != known {
+            let remaining = revocation.remaining_sudo(&given).unwrap_or_default();
+            for (_, text) in remaining.into_iter().filter(|_| !self.machine.terms().is_revert()) {
+                self.machine.warn(text);
+            }
             self.write(&kept)?;
         }
         failure.map_or(Ok(ended), Err)
@@ -138,7 +150,7 @@ impl Grants<'_> {
 
     /// Whether the owner of a host might log in as this user: it can become root, or is not the cluster's.
     pub(in crate::apply) fn may_administer(&self, user: &str, steps: &[Step]) -> Result<bool, StepError> {
-        let is_privileged = |group: &str| ["admin", "sudo", "wheel"].contains(&group);
+        let is_privileged = |group: &str| ADMINISTRATORS.contains(&group);
         let has_right = self.read()?.iter().filter(|grant| grant.user == user).any(|grant| match &grant.kind {
             GrantKind::Group(group) => is_privileged(group),
             kind => *kind == GrantKind::Sudo,
@@ -174,10 +186,10 @@ impl Grants<'_> {
 
     /// The accounts that expire when the host leaves its cluster. It must be asked while they still have their rights.
     pub(in crate::apply) fn leaving_accounts(&self) -> Result<Vec<String>, StepError> {
-        let (ledger, terms) = (Ledger::on(self.machine), self.machine.terms());
+        let ledger = Ledger::on(self.machine);
         let accounts = self.ending(&[])?.into_iter().filter(|grant| grant.kind == GrantKind::Account);
         let created = accounts.map(|grant| grant.user).filter(|user| ledger.has_ever_created_user(user));
-        Ok(created.filter(|user| !terms.may_be_owner(self.machine, user)).collect())
+        Ok(created.filter(|user| !sudo::may_be_owner(self.machine, user)).collect())
     }
 
     pub(in crate::apply) async fn end_password(&self, user: &str) -> Result<(), StepError> {

@@ -1,11 +1,13 @@
 //! Ends one grant, and checks that it has ended.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_api::Notice;
 use muster_cloudinit::{Grant, GrantKind, Item};
 
 use super::other_sources;
+use super::sudo::may_be_owner;
 use super::terms::Terms;
 use crate::apply::steps::account_files::is_usable;
 use crate::apply::steps::accounts::{
@@ -14,13 +16,19 @@ use crate::apply::steps::accounts::{
 use crate::apply::steps::directory::{look_up, unavailable_directory};
 use crate::apply::steps::kinds::users::{self, key_copies::KeyCopies};
 use crate::apply::steps::undo::Ledger;
+use crate::apply::steps::undo::takeover::spared;
 use crate::apply::steps::{Machine, StepError, files};
+
+/// Distributions let the members of these groups use sudo.
+pub(super) const ADMINISTRATORS: [&str; 3] = ["admin", "sudo", "wheel"];
 
 /// The end of the access that a document no longer gives.
 pub(super) struct Revocation<'a> {
     machine: &'a Machine,
     /// In sorted order.
     ending: &'a [Grant],
+    /// All that the node has listed before.
+    known: &'a BTreeSet<Grant>,
     terms: Arc<Terms>,
 }
 
@@ -33,15 +41,15 @@ enum Exemption {
 }
 
 impl<'a> Revocation<'a> {
-    pub(super) fn new(machine: &'a Machine, ending: &'a [Grant]) -> Self {
-        Self { machine, ending, terms: machine.terms() }
+    pub(super) fn new(machine: &'a Machine, known: &'a BTreeSet<Grant>, ending: &'a [Grant]) -> Self {
+        Self { machine, ending, known, terms: machine.terms() }
     }
 
     /// Returns whether the user has lost this access. If not, a warning says why.
     pub(super) async fn revoke(&self, grant: &Grant) -> Result<bool, StepError> {
         let remaining = match self.exemption(grant) {
             Some(Exemption::Restored) => return Ok(false),
-            Some(Exemption::NeededByOwner(text)) => Some(text),
+            Some(Exemption::NeededByOwner(text)) => spared::add(self.machine, &grant.user).map(|()| Some(text))?,
             None => self.end(grant).await?.filter(|_| !self.expires(&grant.user)),
         };
         let Some(text) = remaining else { return Ok(true) };
@@ -71,10 +79,29 @@ impl<'a> Revocation<'a> {
                 let Some(text) = copies.remaining() else { return Ok((true, None)) };
                 return Ok((false, notice(text, copies.has_unexpected_remainder())));
             }
-            (None, GrantKind::Sudo) => other_sources::sudo_rules(machine, user)?,
+            (None, GrantKind::Sudo) => {
+                return Ok((other_sources::sudo_rules(machine, user, self.known)?.is_none(), None));
+            }
             (None, GrantKind::Group(group)) => other_sources::predict_membership(machine, user, group)?,
         };
         Ok((remaining.is_none(), remaining.and_then(|text| notice(text, true))))
+    }
+
+    /// The users who lose their last declared right to use sudo and have another one, each with a text for people.
+    pub(super) fn remaining_sudo(&self, given: &BTreeSet<Grant>) -> Result<Vec<(String, String)>, StepError> {
+        let allows_sudo = |grant: &&Grant| match &grant.kind {
+            GrantKind::Group(group) => ADMINISTRATORS.contains(&group.as_str()),
+            kind => *kind == GrantKind::Sudo,
+        };
+        let users = |grants: &BTreeSet<Grant>| -> BTreeSet<String> {
+            grants.iter().filter(allows_sudo).map(|grant| grant.user.clone()).collect()
+        };
+        let mut remaining = Vec::new();
+        for user in (&users(self.known) - &users(given)).into_iter().filter(|user| !self.expires(user)) {
+            let text = other_sources::sudo_rules(self.machine, &user, self.known)?;
+            remaining.extend(text.map(|text| (user, text)));
+        }
+        Ok(remaining)
     }
 
     /// Returns the other means by which the user still has this access, for people.
@@ -92,7 +119,7 @@ impl<'a> Revocation<'a> {
                 if files::read(&users::sudo_file(machine, user))?.is_some() {
                     users::remove_sudo_file(machine, user)?;
                 }
-                other_sources::sudo_rules(machine, user)
+                other_sources::sudo_rules(machine, user, self.known)
             }
             GrantKind::Password => revoke_password(machine, user).await.map(|()| None),
             GrantKind::Account => expire(machine, user).await.map(|()| None),
@@ -128,7 +155,7 @@ impl<'a> Revocation<'a> {
             GrantKind::Group(_) | GrantKind::Keys | GrantKind::Sudo | GrantKind::Password => return None,
         };
         let text = format!("{user} {kept}, since Muster may log in with this account");
-        self.terms.may_be_owner(self.machine, user).then_some(Exemption::NeededByOwner(text))
+        may_be_owner(self.machine, user).then_some(Exemption::NeededByOwner(text))
     }
 
     /// Whether the host had it before the cluster, and the cluster has never ended it.

@@ -1,5 +1,6 @@
 //! Asks `sudo` whether an account can become root. All functions block until it has answered.
 
+use muster_api::OwnerLogin;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::account_files::is_usable;
@@ -58,4 +59,13 @@ fn runs_shell_without_password(rules: &str) -> bool {
 /// Also true if that is unknown.
 pub(in crate::apply::steps) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
     machine.is_live() && !matches!(SudoRight::of(machine, user), Ok(SudoRight::Denied))
+}
+
+/// Whether the owner may log in with this account.
+pub(in crate::apply::steps) fn may_be_owner(machine: &Machine, user: &str) -> bool {
+    match machine.terms().login() {
+        OwnerLogin::None => false,
+        OwnerLogin::Account { name, .. } => name == user,
+        OwnerLogin::Unknown => user == "root" || may_use_sudo(machine, user),
+    }
 }

@@ -3,10 +3,6 @@
 use muster_api::{Origins, OwnerLogin};
 use muster_cloudinit::{Grant, Step, StepKind, Withheld, gives_access};
 
-use super::sudo::may_use_sudo;
-use crate::apply::steps::Machine;
-use crate::apply::steps::undo::Ledger;
-
 /// The circumstances of a run, of an early revocation, or of a preview.
 #[derive(Debug)]
 pub(crate) struct Terms {
@@ -34,9 +30,9 @@ impl Terms {
         Self { login, reverted: None, declared: texts.collect() }
     }
 
-    pub(crate) fn of_document(machine: &Machine, origins: &Origins, steps: &[Step]) -> Self {
+    pub(crate) fn of_document(origins: &Origins, steps: &[Step], is_existing_host: bool) -> Self {
         let login = match origins.login_account.clone() {
-            _ if Ledger::of(machine).is_none() => OwnerLogin::None,
+            _ if !is_existing_host => OwnerLogin::None,
             Some(name) => OwnerLogin::Account { name, key: origins.login_keys.clone() },
             None => OwnerLogin::Unknown,
         };
@@ -61,17 +57,8 @@ impl Terms {
         self.reverted.as_ref().is_some_and(|withheld| !withheld.has_key(user, line))
     }
 
-    pub(in crate::apply) fn login_account(&self) -> Option<&str> {
-        if let OwnerLogin::Account { name, .. } = &self.login { Some(name) } else { None }
-    }
-
-    /// May block.
-    pub(in crate::apply) fn may_be_owner(&self, machine: &Machine, user: &str) -> bool {
-        match &self.login {
-            OwnerLogin::None => false,
-            OwnerLogin::Account { name, .. } => name == user,
-            OwnerLogin::Unknown => user == "root" || may_use_sudo(machine, user),
-        }
+    pub(in crate::apply) fn login(&self) -> &OwnerLogin {
+        &self.login
     }
 
     pub(in crate::apply) fn may_be_key_of_owner(&self, key: &str) -> bool {

@@ -18,7 +18,7 @@ use crate::apply::steps::files::{Access, resolve};
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
 use crate::apply::steps::safe_path::SafePath;
-use crate::apply::steps::undo::takeover::{have_same_settings, notice};
+use crate::apply::steps::undo::takeover::{SetAside, have_same_settings, notice};
 use crate::apply::steps::undo::{Ledger, is_present};
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
 
@@ -44,8 +44,7 @@ impl Applies for FileStep {
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
         let machine = context.machine;
         Ledger::on(machine).record_target(machine.inside(&self.path))?;
-        let applied =
-            if self.append { append::apply(self, context)? } else { Applied::changed(files::apply(machine, self)?) };
+        let applied = if self.append { append::apply(self, context)? } else { Applied::changed(write(machine, self)?) };
         require_read_by_sshd(machine, self)?;
         Ok(applied)
     }
@@ -65,6 +64,18 @@ impl Applies for FileStep {
             kept: &[],
         }
     }
+}
+
+/// Returns whether the file was different.
+fn write(machine: &Machine, file: &FileStep) -> Result<bool, StepError> {
+    let path = resolve(machine, &file.path)?;
+    let mut access = Access::of(machine, file)?;
+    if !path.exists()
+        && let Some(former) = SetAside::read(machine)?.last_access(&path)
+    {
+        access = access.as_before(file, former);
+    }
+    files::put(machine, &path, &file.content, access)
 }
 
 /// What a plan says if the host has this file or text by itself.

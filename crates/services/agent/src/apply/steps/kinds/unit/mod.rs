@@ -222,11 +222,11 @@ fn has_input(machine: &Machine, status: &Status, inputs: &Inputs, key: &String) 
     // The folder of a file that is absent shows when that was deleted.
     let path = machine.inside(key);
     let Some(entry) = path.ancestors().find_map(|path| path.symlink_metadata().ok()) else { return false };
-    let is_older = |found: &Metadata| {
+    let precedes_start = |found: &Metadata| {
         let changed = found.ctime().try_into().ok().zip(found.ctime_nsec().try_into().ok());
         changed.is_some_and(|(seconds, nanoseconds)| Duration::new(seconds, nanoseconds) < started)
     };
-    is_older(&entry) && path.metadata().ok().is_none_or(|target| is_older(&target))
+    precedes_start(&entry) && path.metadata().ok().is_none_or(|target| precedes_start(&target))
 }
 
 /// Whether it is a drop-in or unit file that `files` does not list. A reload would not apply it.

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use muster_api::Notice;
-use muster_cloudinit::{AuthorizedKeys, Item};
+use muster_api::{Difference, Notice};
+use muster_cloudinit::{AuthorizedKeys, Item, key_in};
 
 use super::home::{KEYS_FILE, UserHome};
 use super::key_copies::{self, KeyCopies};
@@ -53,7 +53,12 @@ pub(super) fn differences(machine: &Machine, user: &str, keys: &[String]) -> Obs
     };
     let place = UserHome::of(machine, user)?;
     if place.authorizes(machine, keys)? {
-        return Ok(Vec::new());
+        if !keys.iter().any(|line| key_copies::has_options(line)) {
+            return Ok(Vec::new());
+        }
+        let text = "has a declared key without its options, and loses that line";
+        let copies = KeyCopies::find(machine, user, keys)?;
+        return Ok(copies.paths().map(|path| Difference::new(machine.path_on_node(path), text)).collect());
     }
     let _user = place.file_user();
     let text = read(&place.keys_file(machine)?)?.unwrap_or_default();
@@ -94,7 +99,7 @@ pub(super) fn set_keys(machine: &Machine, user: &str, keys: &[String]) -> Result
 fn replace_block(machine: &Machine, user: &str, copies: &KeyCopies, keys: &[String]) -> Result<bool, StepError> {
     copies.end(machine)?;
     let has_changed = UserHome::of(machine, user)?.authorize(machine, keys)?;
-    copies.verify(machine).map(|()| has_changed)
+    copies.verify(machine).map(|()| has_changed || copies.paths().next().is_some())
 }
 
 /// Whether other nodes may see the file with this user's keys.
@@ -150,7 +155,9 @@ pub(in crate::apply) fn restrict_keys(
     let mut staying = given.clone();
     staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key)));
     if staying != given {
-        let copies = KeyCopies::find(machine, user, &[wanted, &staying].concat())?;
+        // The host's line for a key that is still to come must stay until the block has that key.
+        let continued = wanted.iter().filter(|new| given.iter().any(|old| key_in(old) == key_in(new)));
+        let copies = KeyCopies::find(machine, user, &continued.chain(&staying).cloned().collect::<Vec<_>>())?;
         replace_block(machine, user, &copies, &staying)?;
     }
     Ok(())

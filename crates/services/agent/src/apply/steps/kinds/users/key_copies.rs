@@ -1,24 +1,31 @@
-//! Finds the other lines from which sshd takes a key that leaves the cluster's block, and ends them with it. All functions
-//! may block.
+//! Finds the other lines from which sshd takes a key of the cluster's block. They end with the key, and give way to its
+//! options. All functions may block.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
+use muster_api::OwnerLogin;
 use muster_cloudinit::key_in;
 
 use super::authorized_keys::edit_keys;
 use super::home::UserHome;
 use super::key_files::{self, KeyFile};
+use super::overridden_keys::{self, Overridden};
 use crate::apply::steps::blocks::Block;
+use crate::apply::steps::grants::sudo::may_be_owner;
+use crate::apply::steps::kinds::software::installed::Name;
+use crate::apply::steps::undo::takeover::spared;
 use crate::apply::steps::{Machine, StepError};
 
 #[derive(Default)]
 pub(in crate::apply) struct KeyCopies {
     user: String,
-    /// Each key that leaves, or with its new line each that gets other options.
+    /// Each key that leaves, or with its line each whose options matter.
     changes: BTreeMap<String, Option<String>>,
-    /// The files to edit, each with its keys.
+    /// The keys that a revert takes out of the block, and leaves to the host.
+    restored: Vec<String>,
+    /// The files to edit, each with the lines that it loses.
     files: BTreeMap<PathBuf, Vec<String>>,
     /// The paths of the files that keep such a key, each with the cause.
     staying: BTreeMap<String, Cause>,
@@ -37,13 +44,14 @@ impl KeyCopies {
     pub(in crate::apply) fn find(machine: &Machine, user: &str, wanted: &[String]) -> Result<Self, StepError> {
         let mut copies = Self { user: user.to_owned(), ..Self::default() };
         let given = UserHome::of(machine, user)?.given_keys(machine);
-        let mut restored = Vec::new();
+        let restricted = wanted.iter().filter(|line| has_options(line));
+        copies.changes.extend(restricted.filter_map(|line| Some((key_in(line)?.to_owned(), Some(line.clone())))));
         for line in given.iter().filter(|line| !wanted.contains(line)) {
             let Some(key) = key_in(line) else { continue };
             let successor = wanted.iter().find(|new| key_in(new) == Some(key));
             if successor.is_none_or(|new| options_of(new) != options_of(line)) {
                 copies.changes.insert(key.to_owned(), successor.cloned());
-                restored.extend(machine.terms().restores_key(user, line).then_some(key));
+                copies.restored.extend(machine.terms().restores_key(user, line).then(|| key.to_owned()));
             }
         }
         if copies.changes.is_empty() {
@@ -53,14 +61,14 @@ impl KeyCopies {
         let terms = machine.terms();
         for file in files_of(machine, user)? {
             let path = machine.path_on_node(&file.path);
-            for key in copies.changed_keys_in(&file.text(machine)?) {
+            for (key, line) in copies.changed_keys_in(&file.text(machine)?) {
                 let cause = match () {
-                    () if restored.contains(&key.as_str()) => Cause::Revert,
+                    () if copies.restored.contains(&key) => Cause::Revert,
                     () if terms.declares(&path, &key) => Cause::Declared,
                     () if terms.may_be_key_of_owner(&key) && may_admit_owner(machine, &file)? => Cause::NeededByOwner,
                     () if file.is_common => Cause::CommonFile,
                     () => {
-                        copies.files.entry(file.path.clone()).or_default().push(key);
+                        copies.files.entry(file.path.clone()).or_default().push(line);
                         continue;
                     }
                 };
@@ -72,16 +80,29 @@ impl KeyCopies {
 
     /// Must precede the change of the block, which alone says that the keys were the cluster's.
     pub(super) fn end(&self, machine: &Machine) -> Result<(), StepError> {
-        for (path, keys) in &self.files {
-            let edit = |line: &[u8]| match key_in(&String::from_utf8_lossy(line)).map(str::to_owned) {
-                Some(key) if keys.contains(&key) => {
-                    self.changes[&key].as_ref().map(|new| format!("{new}\n").into_bytes()).unwrap_or_default()
-                }
-                _ => line.to_vec(),
-            };
-            edit_keys(machine, &self.user, path, |text| Some(Block::find(text).with_other_lines(edit)))?;
+        if self.changes.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let leaving: Vec<&str> =
+            self.changes.iter().filter(|(_, line)| line.is_none()).map(|(key, _)| &**key).collect();
+        for (path, lines) in &self.files {
+            let staying = lines.iter().filter(|line| key_in(line).is_some_and(|key| !leaving.contains(&key)));
+            let overridden =
+                |line: &String| Overridden { user: self.user.clone(), path: Name::of(path), line: line.clone() };
+            overridden_keys::add(machine, staying.map(overridden).collect())?;
+
+            let stays = |line: &[u8]| lines.iter().all(|own| own != String::from_utf8_lossy(line).trim());
+            edit_keys(machine, &self.user, path, |text| Some(Block::find(text).with_other_lines(stays)))?;
+        }
+        if !leaving.is_empty() && self.staying.values().any(|cause| *cause == Cause::NeededByOwner) {
+            spared::add(machine, &self.user)?;
+        }
+        overridden_keys::release(machine, &self.user, &leaving, &self.restored)
+    }
+
+    /// The files that have to lose a line.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.keys()
     }
 
     /// Fails if sshd would still find a key that has left, other than where that is known.
@@ -92,7 +113,7 @@ impl KeyCopies {
         for file in files_of(machine, &self.user)? {
             let is_known = self.staying.contains_key(&machine.path_on_node(&file.path));
             let found = self.changed_keys_in(&file.text(machine)?);
-            if !is_known && found.iter().any(|key| self.changes[key].is_none()) {
+            if !is_known && found.iter().any(|(key, _)| self.changes[key].is_none() && !self.restored.contains(key)) {
                 return Err(StepError::write(&file.path)(io::Error::other("it still has a key that was removed")));
             }
         }
@@ -108,7 +129,7 @@ impl KeyCopies {
                 Cause::NeededByOwner => "Muster may log in with it",
                 Cause::CommonFile => "sshd reads that file for all accounts",
             };
-            format!("a removed key of {} stays in {path}, since {reason}", self.user)
+            format!("a key of {} stays as it is in {path}, since {reason}", self.user)
         };
         (!self.staying.is_empty()).then(|| self.staying.iter().map(text).collect::<Vec<_>>().join("; "))
     }
@@ -118,14 +139,15 @@ impl KeyCopies {
         self.staying.values().any(|cause| *cause == Cause::CommonFile)
     }
 
-    /// Those that the text has outside of the block, unless with their new options.
-    fn changed_keys_in(&self, text: &str) -> Vec<String> {
+    /// Those that the text has outside of the block, unless with their new options; each with its line.
+    fn changed_keys_in(&self, text: &str) -> Vec<(String, String)> {
         let others = Block::find(text.as_bytes()).other_lines();
         let is_changed = |line: &&str| match key_in(line).and_then(|key| self.changes.get(key)) {
             Some(Some(new)) => options_of(new) != options_of(line),
             successor => successor.is_some(),
         };
-        String::from_utf8_lossy(&others).lines().filter(is_changed).filter_map(key_in).map(str::to_owned).collect()
+        let with_key = |line: &str| Some((key_in(line)?.to_owned(), line.trim().to_owned()));
+        String::from_utf8_lossy(&others).lines().filter(is_changed).filter_map(with_key).collect()
     }
 }
 
@@ -137,7 +159,7 @@ pub(super) fn count_of_host(machine: &Machine, user: &str, wanted: &[String]) ->
     let mut found = std::collections::BTreeSet::new();
     if !copies.changes.is_empty() {
         for file in files_of(machine, user)? {
-            found.extend(copies.changed_keys_in(&file.text(machine)?));
+            found.extend(copies.changed_keys_in(&file.text(machine)?).into_iter().map(|(key, _)| key));
         }
     }
     Ok(found.len())
@@ -151,11 +173,15 @@ fn files_of(machine: &Machine, user: &str) -> Result<Vec<KeyFile>, StepError> {
 
 /// The owner's account may have the same file through a link or a common home.
 fn may_admit_owner(machine: &Machine, file: &KeyFile) -> Result<bool, StepError> {
-    let terms = machine.terms();
-    if terms.may_be_owner(machine, &file.account) {
-        return Ok(true);
+    match machine.terms().login() {
+        OwnerLogin::Account { name, .. } if *name != file.account => Ok(file.is_shared(&files_of(machine, name)?)),
+        _ => Ok(may_be_owner(machine, &file.account)),
     }
-    terms.login_account().map_or(Ok(false), |owner| Ok(file.is_shared(&files_of(machine, owner)?)))
+}
+
+/// Whether more than its type precedes the key.
+pub(super) fn has_options(line: &str) -> bool {
+    options_of(line).len() > 1
 }
 
 /// The words before the key.

@@ -6,6 +6,7 @@ mod home;
 pub(in crate::apply) mod key_copies;
 pub(in crate::apply) mod key_files;
 pub(in crate::apply) mod key_list;
+pub(in crate::apply) mod overridden_keys;
 mod password;
 pub(in crate::apply) mod people;
 mod user;

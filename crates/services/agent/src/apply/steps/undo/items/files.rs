@@ -80,20 +80,17 @@ impl Undoer<'_> {
         };
         let (content, _) = file.without_edits(&found.content, false);
         let is_intact = file.is_written(&content) || file.is_original(&content);
+        let verdict = self.verdict_on_file(path, &found, &file);
         Ok(if file.is_origin_unknown {
             Assessment::OnRequest(NO_RECORD)
         } else if let Some(reason) = self.ledger().need_of_others(&file) {
             Assessment::Stays(reason)
-        } else if is_intact && let Some(verdict) = self.verdict_on_file(path, &found, &file) {
-            match verdict {
-                Verdict::Delete => self.take_out_unless_shared(path, DELETED),
-                Verdict::Stay(reason) => Assessment::OnRequest(reason),
-            }
-        } else if !is_intact && self.without_declared_rights(&found, &file).is_some() {
-            self.unless_shared(
-                path,
-                "somebody has changed it, so it loses only the access that the cluster has declared",
-            )
+        } else if is_intact && verdict == Some(Verdict::Delete) {
+            self.take_out_unless_shared(path, DELETED)
+        } else if (!is_intact || verdict.is_some()) && self.without_declared_rights(&found, &file).is_some() {
+            self.take_out_unless_shared(path, "it has to stay, and loses the access that the cluster has declared")
+        } else if is_intact && let Some(Verdict::Stay(reason)) = verdict {
+            Assessment::OnRequest(reason)
         } else if self.is_of_other_host(&file) {
             if file.is_written(&content) {
                 Assessment::OnRequest("another host has written it first")
@@ -150,12 +147,25 @@ impl Undoer<'_> {
         };
         let (content, _) = file.without_edits(&found.content, false);
         let is_intact = file.is_written(&content) || file.is_original(&content);
-        if !is_intact && let Some(rest) = self.without_declared_rights(&found, &file) {
-            ledger.save_edited(&file.path, &found.content)?;
+        let verdict = self.verdict_on_file(path, &found, &file);
+        let reason_to_stay = match verdict {
+            _ if !is_intact => Some(EDITED),
+            Some(Verdict::Stay(reason)) => Some(reason),
+            Some(Verdict::Delete) | None => None,
+        };
+        if reason_to_stay.is_some()
+            && let Some(rest) = self.without_declared_rights(&found, &file)
+        {
+            if is_intact {
+                ledger.save(&file.path, &found.content)?;
+                ledger.record_file(&file.path, Edit::Whole(&rest), Access::public())?;
+            } else {
+                ledger.save_edited(&file.path, &found.content)?;
+            }
             write(self.machine, &file.path, &rest, (found.access()[0], Ids::UNCHANGED))?;
-            return self.after_change(&file.path).await.map(|()| Some(EDITED));
+            return self.after_change(&file.path).await.map(|()| reason_to_stay);
         }
-        if self.verdict_on_file(path, &found, &file) == Some(Verdict::Delete) {
+        if verdict == Some(Verdict::Delete) {
             self.delete_file_of_host(&found, &file)?;
             return self.after_change(&file.path).await.map(|()| None);
         }

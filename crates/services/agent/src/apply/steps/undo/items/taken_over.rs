@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use muster_cloudinit::host::places::is_vital;
-use muster_cloudinit::{RemovedLines, find_addition, only_grants_access, rights_in, without_rights};
+use muster_cloudinit::{RemovedLines, find_addition, gives_access, only_grants_access, rights_in, without_rights};
 
 use super::Undoer;
 use crate::apply::steps::StepError;
@@ -43,7 +43,7 @@ impl Undoer<'_> {
         spot.folder.remove(&spot.name).map_err(StepError::write(&file.path))
     }
 
-    /// A file of rights that somebody has edited, without the rights that the cluster has declared. `None` if it has none.
+    /// A file of rights that has to stay, without the rights that the cluster has declared. `None` if it has none.
     pub(super) fn without_declared_rights(&self, found: &Found, file: &FileChange) -> Option<Vec<u8>> {
         let path = self.machine.path_on_node(&file.path);
         let mut declared = file.declared_rights.clone();
@@ -54,7 +54,7 @@ impl Undoer<'_> {
             declared = &declared - &rights_in(&path, &original);
         }
         let content = without_rights(&path, &found.content, &declared);
-        (content != found.content && !is_vital(&path)).then_some(content)
+        (content != found.content && gives_access(&path) && !is_vital(&path)).then_some(content)
     }
 
     /// The place of appended text that the host had by itself, with the verdict on it.

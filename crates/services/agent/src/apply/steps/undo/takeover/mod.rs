@@ -4,6 +4,7 @@
 
 mod package_files;
 mod set_aside;
+pub(in crate::apply) mod spared;
 
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use muster_cloudinit::{Item, LineFile, RemovedLines};
+use muster_cloudinit::{Item, LineFile, RemovedLines, has_rules_of_postgresql};
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 
@@ -200,5 +200,5 @@ impl SetAside {
 
 fn gave_access(machine: &Machine, path: &Path) -> bool {
     let path = machine.path_on_node(path);
-    path.ends_with("/pg_hba.conf") || Item::File(path).is_list_of_rights()
+    has_rules_of_postgresql(&path) || Item::File(path).is_list_of_rights()
 }

@@ -3,6 +3,7 @@
 
 mod content;
 pub(in crate::apply) mod removal;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,9 +20,10 @@ use crate::apply::steps::kinds::Observation;
 use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::{Ledger, digest};
-use crate::apply::steps::{Machine, StepError, files, is_guarded_folder};
+use crate::apply::steps::{Machine, StepError, is_guarded_folder};
 
 pub(in crate::apply) use content::{Content, Name, sha256_of};
+pub(in crate::apply) use versions::{copy, save};
 
 /// The files of one step in its folder.
 pub(super) struct Installed<'a> {
@@ -261,25 +263,6 @@ impl<'a> Installed<'a> {
         }
         Ledger::on(self.machine).report_saved(&path, &save(self.machine, &path, &path)?)
     }
-}
-
-/// Saves `version` as a version of `path`, and returns where.
-pub(in crate::apply) fn save(machine: &Machine, path: &Path, version: &Path) -> Result<PathBuf, StepError> {
-    let hash = match fs_err::read_link(version) {
-        Ok(target) => digest(target.as_os_str().as_encoded_bytes()),
-        Err(_) => sha256_of(version)?,
-    };
-    let saved = Ledger::on(machine).saved_path(path, &hash)?;
-    saved.parent().map_or(Ok(()), muster_stdx::create_private_dir).map_err(StepError::write(&saved))?;
-    copy(version, &saved).map(|()| saved)
-}
-
-/// Copies a file or link with its attributes, in place of any other.
-pub(in crate::apply) fn copy(from: &Path, to: &Path) -> Result<(), StepError> {
-    let Some(source) = SafePath::find(from)? else { return Ok(()) };
-    let target = SafePath::make(to, Ids::own())?;
-    let Ok(link) = fs_err::read_link(source.folder.inside(&source.name)) else { return files::copy(&source, &target) };
-    files::put_link(&target, &link)
 }
 
 /// Moves a file or link out of a folder that only the agent uses.

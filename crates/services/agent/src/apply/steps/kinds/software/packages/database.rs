@@ -23,7 +23,7 @@ pub(super) fn path(machine: &Machine) -> &'static str {
 }
 
 /// Whether the first version is newer than the second, by the rules of the node's package manager.
-pub(super) fn is_newer(machine: &Machine, first: &str, second: &str) -> Result<bool, StepError> {
+pub(super) fn is_higher_version(machine: &Machine, first: &str, second: &str) -> Result<bool, StepError> {
     const RPM_COMPARISON: &str = "--eval=%{lua:print(rpm.vercmp(posix.getenv('FIRST'), posix.getenv('SECOND')))}";
     if first == second {
         return Ok(false);

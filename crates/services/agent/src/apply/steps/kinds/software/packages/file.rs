@@ -100,7 +100,7 @@ impl Record {
     fn downgrade(&self, machine: &Machine) -> Option<Notice> {
         let installed = installed_version(machine, &self.package).ok()??;
         let effect = format!("it is downgraded from {installed} to {}", self.version);
-        super::database::is_newer(machine, &installed, &self.version).ok()?.then(|| Notice {
+        super::database::is_higher_version(machine, &installed, &self.version).ok()?.then(|| Notice {
             item: Item::Package(self.package.clone()).to_string(),
             effect,
             interrupts_work: true,

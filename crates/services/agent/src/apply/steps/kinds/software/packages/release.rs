@@ -23,7 +23,9 @@ pub(super) fn compare<'a>(machine: &Machine, packages: &'a Packages) -> Result<C
     for (package, installed) in installed(machine, packages)? {
         let recorded = Ledger::on(machine).record::<String>(&key(package))?;
         match recorded.or_else(|| offered_version(machine, &package.name)) {
-            Some(wanted) if database::is_newer(machine, &wanted, &installed)? => comparison.older.push(package),
+            Some(wanted) if database::is_higher_version(machine, &wanted, &installed)? => {
+                comparison.older.push(package);
+            }
             Some(_) => {}
             None => comparison.unknown.push(package),
         }
@@ -37,7 +39,7 @@ pub(super) fn record(machine: &Machine, packages: &Packages) -> Result<(), StepE
     for (package, installed) in installed(machine, packages)? {
         if ledger.record::<String>(&key(package))?.is_none()
             && let Some(offered) = offered_version(machine, &package.name)
-            && !database::is_newer(machine, &offered, &installed)?
+            && !database::is_higher_version(machine, &offered, &installed)?
         {
             ledger.put_record(&key(package), &offered)?;
         }
