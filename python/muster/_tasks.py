@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -155,12 +156,13 @@ class Task:
         cpus: float | None = None,
         memory: int | str | None = None,
         timeout: Duration | None = None,
+        max_failures: int | None = None,
     ) -> "Task":
         """Runs again what has not succeeded, with the later steps. Returns this task, or its copy.
 
         `items` are values, or elements of `items()`; they run whatever their results. `all` also repeats the successes.
         """
-        changes = {"cpus": cpus, "memory": memory, "timeout": timeout}
+        changes = {"cpus": cpus, "memory": memory, "timeout": timeout, "max_failures": max_failures}
         request: Json = {"ids": str(self.id), "all": all, "copy": copy, **_options(changes)}
         if items is not None:
             request["items"] = [item.number for item in self._find(_checked(items))]
@@ -183,7 +185,9 @@ class Tasks:
         command: str | Sequence[StrPath],
         *,
         items: Iterable[object] | None = None,
-        env: Mapping[str, str] | None = None,
+        each_line: StrPath | None = None,
+        each_json: StrPath | None = None,
+        env: Mapping[str, object] | Sequence[str] | None = None,
         key: str | None = None,
         **options: object,
     ) -> Task:
@@ -193,7 +197,13 @@ class Tasks:
         `input=["analyse.py", "s3://lab/{{.}}"]`, or fields of `TaskSpec`. A repeated call with the same `key` returns
         the first task.
         """
-        task: Json = {"command": words(command), "env": dict(env or {}), **_options(options)}
+        task: Json = {"command": words(command), **_options({"env": _variables(env or {}), **options})}
+        if sum(source is not None for source in (items, each_line, each_json)) > 1:
+            raise TypeError("give only one of `items`, `each_line` and `each_json`")
+        if each_line is not None:
+            items = [line for line in _read(each_line).split("\n") if line.strip()]
+        if each_json is not None:
+            items = _json_items(each_json)
         if isinstance(items, range) and items and items.step > 0:
             task["items"] = {"first": items[0], "last": items[-1], "step": items.step}
         elif items is not None:
@@ -220,6 +230,37 @@ class Tasks:
 
 def _listed(value: object) -> list[object]:
     return value if isinstance(value, list) else [value]
+
+
+def _variables(env: Mapping[str, object] | Sequence[str]) -> object:
+    """A name without a value passes a variable of this process on."""
+    if isinstance(env, Mapping):
+        return dict(env)
+    texts = [env] if isinstance(env, str) else list(env)
+    if any("=" not in text and text not in os.environ for text in texts):
+        raise Error("task_refused", "`env` names a variable that is not set", "export it, or write NAME=VALUE")
+    return [text if "=" in text else f"{text}={os.environ[text]}" for text in texts]
+
+
+def _read(path: StrPath) -> str:
+    """Reads UTF-8, or UTF-16 with a byte order mark. All lines end with a line feed."""
+    is_wide = Path(path).read_bytes().startswith((b"\xff\xfe", b"\xfe\xff"))
+    return Path(path).read_text(encoding="utf-16" if is_wide else "utf-8-sig")
+
+
+def _json_items(path: StrPath) -> list[str]:
+    """The values of a JSON list. They are cut out of its text, so that numbers keep their spelling."""
+    text = _read(path)
+    if not isinstance(json.loads(text), list):
+        raise Error("task_refused", f"{path} is not a JSON list", "write its items between `[` and `]`")
+    compact = re.sub(r'("(?:\\.|[^"\\])*")|\s+', lambda match: match[1] or "", text)
+    items: list[str] = []
+    decoder, start = json.JSONDecoder(), 1
+    while start < len(compact) - 1:
+        value, end = decoder.raw_decode(compact, start)
+        items.append(value if isinstance(value, str) else compact[start:end])
+        start = end + 1
+    return items
 
 
 def _checked(items: Iterable[object]) -> Iterable[object]:

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from pathlib import Path
 
 import muster
@@ -277,6 +278,11 @@ def test_tasks_run_on_a_worker(controller):
             fields = client.tasks.submit("echo {{.name}} {{.on}} $PWD", items=[{"name": "it's", "on": True}])
             assert fields.wait()
             assert fields.output(item=fields.items()[0]).decode() == f"it's true {os.getcwd()}\n"
+            with tempfile.NamedTemporaryFile("w") as file:
+                print('[{"rate": 1.10}]', file=file, flush=True)
+                listed = client.tasks.submit("echo {{.rate}} $A", each_json=file.name, env=["PATH", "A=b"])
+            assert listed.wait()
+            assert listed.output() == b"1.10 b\n"
             with pytest.raises(TypeError, match="not a str"):
                 client.tasks.submit(["true"], items="abc")
         finally:

@@ -22,6 +22,7 @@ pub(crate) fn check(spec: &TaskSpec) -> Result<(), QueueError> {
         output_bytes_max: _,
         timeout_ms: _,
         keep_ms: _,
+        item_indexes: _,
         max_failures: _,
         needs,
         labels,

@@ -62,7 +62,7 @@ fn main() {
             let mut slot = Slot::new(Arc::clone(&shared), thread).unwrap();
             while let Some(number) = next() {
                 let id = RunId { task: TaskId(1), item: number, attempt: 1 };
-                let run = Run { id, reply: 1, value: None };
+                let run = Run { id, reply: 1, value: None, returned: 0 };
                 let ended = slot.run(&Assignment { run, spec: Arc::clone(&spec), gpus: Vec::new() }, &Quiet);
                 assert!(ended.outcome.is_success());
             }

@@ -4,6 +4,7 @@
 //! no data moves between threads, and a child dies with its slot's thread. A `StopSignal` stops a run from another thread.
 
 mod container;
+mod kept_folders;
 mod output;
 mod process;
 mod process_group;
@@ -18,6 +19,7 @@ mod task_range;
 mod tests;
 
 pub use container::sweep;
+pub use kept_folders::remove_old_folders;
 pub use muster_containers::{Engine, Settings};
 pub use output::Sink;
 pub use slot::{Assignment, Shared, Slot};

@@ -1,23 +1,20 @@
-//! Creates the folder of a run with the files of its task, and keeps it for a while if the run fails.
+//! Creates the folder of a run with the files of its task, and keeps it if the run leaves files that were not stored.
 
+use std::collections::HashSet;
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use muster_stdx::{FileLock, LockMode};
 use muster_sys::session::UserIds;
 use muster_task::{BundledFile, DataFile, TaskSpec};
-use parking_lot::Mutex;
 use tempfile::TempDir;
 
-const PREFIX: &str = "muster-task-";
-/// Marks the folder of a failed run.
-const KEPT: &str = "kept";
-pub(crate) const KEPT_DAYS: u64 = 30;
+use crate::kept_folders::{self, Content, PREFIX, remove_old_folders, tree};
+
 /// A kept folder loses larger inputs that the run has not changed, since each failed item would hold a copy.
 const KEPT_INPUT_BYTES_MAX: u64 = 1 << 20;
-const CLEANING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The folder of one run. It is removed when this is dropped.
 pub(crate) struct RunFolder {
@@ -27,10 +24,8 @@ pub(crate) struct RunFolder {
 
 impl RunFolder {
     pub(crate) fn new<'a>(user: Option<&UserIds>, files: impl Iterator<Item = &'a BundledFile>) -> io::Result<Self> {
-        let on_disk =
-            Some(PathBuf::from("/var/tmp")).filter(|folder| folder.is_dir() && std::env::var_os("TMPDIR").is_none());
-        let parent = on_disk.unwrap_or_else(std::env::temp_dir);
-        remove_old_folders(&parent)?;
+        remove_old_folders()?;
+        let parent = kept_folders::parent();
         let prefix = format!("{PREFIX}{}-", std::process::id());
         let private = tempfile::Builder::new().prefix(&prefix).permissions(mode(0o700)).tempdir_in(parent)?;
         let path = private.path().join("work");
@@ -47,8 +42,15 @@ impl RunFolder {
         Ok(Self { path, private })
     }
 
+    /// The files with their sizes and times of modification. Python writes its caches without being asked, so they are left out.
+    pub(crate) fn files(&self) -> HashSet<(PathBuf, u64, Option<SystemTime>)> {
+        let is_cache = |path: &Path| path.parent().is_some_and(|folder| folder.ends_with("__pycache__"));
+        let files = tree(&self.path).filter(|(path, metadata)| metadata.is_file() && !is_cache(path));
+        files.map(|(path, metadata)| (path, metadata.len(), metadata.modified().ok())).collect()
+    }
+
     /// Keeps the folder also after the worker has ended, and returns its path.
-    pub(crate) fn keep(self, inputs: &[DataFile], fetched_at: SystemTime) -> String {
+    pub(crate) fn keep(self, inputs: &[DataFile], fetched_at: SystemTime, content: Content) -> String {
         for input in inputs {
             // Only an entry of the folder itself is removed, since a deeper path could lead through a link.
             let top = Path::new(&input.path).components().find(|part| matches!(part, Component::Normal(_)));
@@ -57,8 +59,7 @@ impl RunFolder {
                 fs_err::remove_file(&path).or_else(|_| fs_err::remove_dir_all(&path)).ok();
             }
         }
-        // An empty file can also be created on most full disks.
-        fs_err::write(self.private.keep().join(KEPT), "").ok();
+        kept_folders::mark(&self.private.keep(), content);
         self.path.display().to_string()
     }
 }
@@ -102,39 +103,5 @@ fn write(folder: &Path, file: &BundledFile, user: Option<&UserIds>) -> io::Resul
 
 /// The size of a file or a tree; `None` if anything in it was changed after this time.
 fn unchanged_bytes(top: &Path, since: SystemTime) -> Option<u64> {
-    let (mut bytes, mut paths) = (0, vec![top.to_owned()]);
-    while let Some(path) = paths.pop() {
-        let metadata = path.symlink_metadata().ok().filter(|it| it.modified().is_ok_and(|time| time <= since))?;
-        bytes += metadata.len();
-        if metadata.is_dir() {
-            paths.extend(fs_err::read_dir(path).ok()?.flatten().map(|entry| entry.path()));
-        }
-    }
-    Some(bytes)
-}
-
-/// Removes the folders of workers that were killed, and kept ones that have expired.
-fn remove_old_folders(parent: &Path) -> io::Result<()> {
-    static CLEANED_AT: Mutex<Option<Instant>> = Mutex::new(None);
-    {
-        let mut cleaned_at = CLEANED_AT.lock();
-        if cleaned_at.is_some_and(|time| time.elapsed() < CLEANING_INTERVAL) {
-            return Ok(());
-        }
-        *cleaned_at = Some(Instant::now());
-    }
-    for entry in fs_err::read_dir(parent)?.flatten() {
-        let name = entry.file_name();
-        let worker = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split_once('-')?.0.parse::<u32>().ok());
-        let Some(worker) = worker else { continue };
-        let is_over = match entry.path().join(KEPT).metadata().and_then(|mark| mark.modified()) {
-            Ok(since) => since.elapsed().is_ok_and(|age| age > Duration::from_hours(24 * KEPT_DAYS)),
-            Err(_) => !Path::new(&format!("/proc/{worker}")).exists(),
-        };
-        if is_over {
-            // It may belong to another user.
-            fs_err::remove_dir_all(entry.path()).ok();
-        }
-    }
-    Ok(())
+    tree(top).map(|(_, metadata)| metadata.modified().is_ok_and(|time| time <= since).then_some(metadata.len())).sum()
 }

@@ -18,10 +18,10 @@ use muster_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::container;
+use crate::kept_folders::KEPT_DAYS;
 use crate::output::{Collector, Order, Sink};
 use crate::process::{self, Environment, ProcessRun};
 use crate::process_group::{SlotGroup, WorkerGroup};
-use crate::run_folder::KEPT_DAYS;
 use crate::shortage::{not_started, retry_on_shortage};
 use crate::staging::{OutputsInUse, StagedRun};
 use crate::stop_signal::StopSignal;
@@ -145,7 +145,8 @@ impl Slot {
         let has_error = outcome.failure().is_some() && !matches!(outcome, Outcome::NotStarted { .. });
         let error = has_error.then(|| Output::last_line(stderr.last_bytes())).flatten();
         if let Some(folder) = &finished.kept_folder {
-            stderr.write_line(&format!("the files of this run stay on its node for {KEPT_DAYS} days, in {folder}"));
+            stderr
+                .write_line(&format!("the files of this run stay on its node for up to {KEPT_DAYS} days, in {folder}"));
         }
         let details = RunDetails {
             error,
@@ -315,7 +316,7 @@ impl Slot {
         add("MUSTER_ATTEMPT", id.attempt.saturating_sub(*returned).to_string());
         if let Some(value) = value {
             add("MUSTER_ITEM", value.clone());
-            add("MUSTER_ITEM_INDEX", id.item.to_string());
+            add("MUSTER_ITEM_INDEX", spec.original_index(id.item).to_string());
         }
         // The engine assigns a container's GPUs, and renumbers them inside.
         if !assignment.gpus.is_empty() && spec.container.is_none() {

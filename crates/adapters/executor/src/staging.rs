@@ -11,6 +11,7 @@ use muster_task::{BundledFile, DataFile, Outcome, SharedFile, Stream, TaskSpec};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::kept_folders::Content;
 use crate::output::{Collector, Quiet};
 use crate::run_folder::{RunFolder, mount_point};
 use crate::shortage::{not_started, retry_on_shortage};
@@ -38,7 +39,7 @@ pub struct Staging {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct StagedFile {
     pub file: DataFile,
-    /// In an array: the file before the item was filled in.
+    /// In an array of several items: the file before the item was filled in.
     pub pattern: Option<DataFile>,
 }
 
@@ -70,17 +71,19 @@ impl StagedFile {
 impl<'a> StagedRun<'a> {
     /// `written`: the task before the item was filled in.
     pub(crate) fn new(assignment: &'a Assignment, written: &TaskSpec, until: Option<Instant>) -> Self {
-        let is_item = assignment.run.value.is_some();
+        let is_one_of_many =
+            assignment.run.value.is_some() && written.items.as_ref().is_none_or(|items| items.count() > 1);
         let staged = |files: &[DataFile], patterns: &[DataFile]| -> Vec<StagedFile> {
             let pairs = files.iter().cloned().zip(patterns);
-            pairs.map(|(file, pattern)| StagedFile { file, pattern: is_item.then(|| pattern.clone()) }).collect()
+            pairs.map(|(file, pattern)| StagedFile { file, pattern: is_one_of_many.then(|| pattern.clone()) }).collect()
         };
         let mut inputs = staged(&assignment.spec.inputs, &written.inputs);
         let outputs = staged(&assignment.spec.outputs, &written.outputs);
         // An input that receives the outputs is meant to change, so the items need not agree on it.
-        for input in inputs.iter_mut().filter(|input| outputs.iter().any(|it| it.file.url.starts_with(&input.file.url)))
-        {
-            input.pattern = None;
+        for input in &mut inputs {
+            if outputs.iter().any(|output| Path::new(&output.file.url).starts_with(&input.file.url)) {
+                input.pattern = None;
+            }
         }
         Self { assignment, inputs, outputs, until }
     }
@@ -144,6 +147,7 @@ impl Slot {
             Err(outcome) => return (outcome, Finished::default()),
         };
         let fetched_at = SystemTime::now();
+        let files_before = spec.outputs.is_empty().then(|| own.files());
 
         let mut here = staged.assignment.clone();
         if spec.container.is_none() {
@@ -151,11 +155,22 @@ impl Slot {
         }
         let (mut outcome, mut finished) = self.carry_out(&here, staged.until, Some(&own.path), [stdout, stderr]);
         finished.shared_files = inputs;
+        // What a program without outputs and sent files writes is taken for scratch data.
+        let has_results = outcome.is_success() && !(spec.outputs.is_empty() && spec.files.is_empty());
+        let content = if has_results { Content::Results } else { Content::Evidence };
         if outcome.is_success() {
             outcome = self.store(&staged, &own.path, &mut finished, stderr);
         }
-        if !outcome.is_success() && !matches!(outcome, Outcome::NotStarted { .. } | Outcome::NoResources { .. }) {
-            finished.kept_folder = Some(own.keep(&spec.inputs, fetched_at));
+        if outcome.is_success() {
+            if files_before.is_some_and(|before| !own.files().is_subset(&before)) {
+                let folder = own.keep(&spec.inputs, fetched_at, content);
+                finished
+                    .notes
+                    .push(format!("it has written files, but has no `--output`; they are on its node in {folder}"));
+                finished.kept_folder = Some(folder);
+            }
+        } else if !matches!(outcome, Outcome::NotStarted { .. } | Outcome::NoResources { .. }) {
+            finished.kept_folder = Some(own.keep(&spec.inputs, fetched_at, content));
         }
         (outcome, finished)
     }
@@ -263,5 +278,28 @@ impl Slot {
         serde_json::from_slice(&report.kept).map_err(|error| Outcome::NotStarted {
             message: format!("cannot read the report of the transfer: {error}"),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_task::{Items, Run, RunId, TaskId};
+
+    use super::*;
+
+    #[test]
+    fn items_must_agree_on_an_input_unless_it_receives_their_outputs() {
+        let is_compared = |output: &str, items: Option<Items>| {
+            let (inputs, outputs) =
+                (vec![DataFile::input("s3://b/ref").unwrap()], vec![DataFile::output(output).unwrap()]);
+            let id = RunId { task: TaskId(1), item: 0, attempt: 1 };
+            let run = Run { id, reply: 1, value: Some("1".to_owned()), returned: 0 };
+            let spec = Arc::new(TaskSpec { inputs, outputs, items, ..TaskSpec::default() });
+            let assignment = Assignment { run, spec, gpus: Vec::new() };
+            StagedRun::new(&assignment, &assignment.spec, None).inputs[0].pattern.is_some()
+        };
+        assert!(is_compared("r:s3://b/ref_out/1", None));
+        assert!(!is_compared("r:s3://b/ref/1", None));
+        assert!(!is_compared("r:s3://b/ref_out/1", Some(Items::range(1, 1, 1))));
     }
 }

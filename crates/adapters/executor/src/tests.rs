@@ -128,6 +128,20 @@ fn a_failed_run_keeps_its_folder_with_the_sent_script_and_reports_its_last_error
 }
 
 #[test]
+fn a_sent_script_without_outputs_keeps_the_files_that_it_writes() {
+    let run_script = |script: &str| {
+        let files = vec![BundledFile::new("script", script.into())];
+        run(TaskSpec { files, ..TaskSpec::new(&["sh", "script"]) }).details
+    };
+    assert_eq!(run_script("echo only printed").folder, None);
+    let details = run_script("echo 42 >result");
+    assert!(details.notes[0].starts_with("it has written files"), "{details:?}");
+    let folder = std::path::PathBuf::from(details.folder.unwrap());
+    assert_eq!(fs_err::read_to_string(folder.join("result")).unwrap(), "42\n");
+    fs_err::remove_dir_all(folder.parent().unwrap()).unwrap();
+}
+
+#[test]
 fn a_run_says_when_its_node_lacks_the_folder_of_its_submitter() {
     let notes = run(TaskSpec { submitted_from: Some("/no/such/folder".to_owned()), ..shell("true") }).details.notes;
     assert!(notes[0].starts_with("its node has no folder /no/such/folder, so it ran in /"), "{notes:?}");

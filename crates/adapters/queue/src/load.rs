@@ -81,31 +81,24 @@ fn load_page(connection: &Connection, now: Now, queue: &mut Queue, after: i64) -
     let sql = format!("SELECT {COLUMNS} FROM task WHERE state IS NULL AND id > ?1 ORDER BY id LIMIT ?2");
     let rows = connection.query(&sql, params![after, PAGE])?;
     for row in &rows {
-        restore_row(connection, now, queue, row, Cause::Restart)?;
+        restore_row(connection, now, queue, row)?;
     }
     Ok(rows.last().map(|row| row.get(0)).transpose()?)
-}
-
-/// Why a stored task is passed to the core.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    Restart,
-    Rerun,
 }
 
 /// Passes a task to the core that is to run again.
 pub(crate) fn restore(connection: &Connection, now: Now, queue: &mut Queue, id: TaskId) -> Result<(), Fault> {
     let row = connection.one(&format!("SELECT {COLUMNS} FROM task WHERE id = ?1"), params![id.0])?;
-    restore_row(connection, now, queue, &row, Cause::Rerun)
+    restore_row(connection, now, queue, &row)
 }
 
-fn restore_row(connection: &Connection, now: Now, queue: &mut Queue, row: &Row, cause: Cause) -> Result<(), Fault> {
+fn restore_row(connection: &Connection, now: Now, queue: &mut Queue, row: &Row) -> Result<(), Fault> {
     let (id, has_values, has_items) = (TaskId(natural(row.get(0)?)), row.get::<bool>(5)?, row.get::<bool>(6)?);
     let text = if has_values { Text::read(connection, id)? } else { Text { spec: row.get(4)?, values: None } };
     let (spec, reason) = (text.parse()?, row.get::<Option<String>>(3)?);
     let ending = row.get::<Option<String>>(2)?.map(|ending| rows::state(&ending)).transpose()?;
     let ending: Option<(TaskState, String)> = ending.map(|state| (state, reason.unwrap_or_default()));
-    let mut stored = Stored { ending, is_rerun: cause == Cause::Rerun, ..Stored::new(id, &spec, row.get(1)?) };
+    let mut stored = Stored { ending, ..Stored::new(id, &spec, row.get(1)?) };
     if has_items {
         let sql = "SELECT max(item), count(*) FILTER (WHERE result = 1), count(*) FILTER (WHERE result = 2) FROM item
                    WHERE task = ?1";

@@ -14,6 +14,9 @@ pub(crate) const SUCCEEDED: i64 = 1;
 pub(crate) const FAILED: i64 = 2;
 const NEITHER: i64 = 3;
 
+/// The reason of an array whose shared input has changed. A rerun recognises stored tasks by it, so it must not change.
+pub(crate) const INPUT_CHANGED: &str = "an input of all its items has changed";
+
 /// The client's idempotency key, with a digest of the request.
 #[derive(Debug, Clone)]
 pub(crate) struct Key {

@@ -27,7 +27,8 @@ impl Specs {
         if self.kept.len() >= KEPT_MAX {
             self.kept.clear();
         }
-        let items = spec.items.take();
+        // The only item of an array shares no files with others, which its worker must know.
+        let items = if spec.count() > 1 { spec.items.take() } else { spec.items.clone() };
         spec.after.clear();
         spec.retry.clear();
         let kept = Arc::new(CachedSpec { spec: Arc::new(spec), items });

@@ -68,6 +68,7 @@ on_postgres! {
     a_rerun_revives_later_steps_and_refuses_what_cannot_run,
     a_rerun_takes_chosen_items_and_changes_and_keeps_earlier_attempts,
     items_must_agree_on_their_shared_files,
+    an_item_whose_output_was_overwritten_fails_too,
     a_failure_counts_only_for_its_round_of_a_group,
     a_queue_from_before_the_last_migration_is_listed_and_rerun,
 }
@@ -621,15 +622,79 @@ async fn items_must_agree_on_their_shared_files() {
     let mut bench = Bench::new();
     bench.submit(vec![list("a b c d e")]).await;
     let worker = bench.worker().await;
-    let with = |run, digest: &str| {
-        let file = SharedFile { name: "s3://b/script".into(), digest: digest.into(), is_output: false };
-        Ended { shared_files: vec![file], ..ended(run, 0, "") }
-    };
+    let with = |run, digest: &str| with_shared_file(run, digest, false);
     let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
     let runs = bench.exchange(worker, vec![with(runs[0].id, "old"), with(runs[1].id, "old")]).await.unwrap().runs;
     bench.exchange(worker, vec![with(runs[0].id, "old"), with(runs[1].id, "new")]).await.unwrap();
     assert_eq!(bench.table(1).await, "a succeeded 1, b succeeded 1, c succeeded 1, d failed 1, e cancelled 0");
-    assert!(bench.view(1).await.error.unwrap().starts_with("s3://b/script has changed since item 1 read it"));
+    assert!(bench.view(1).await.error.unwrap().starts_with("s3://b/file has changed since item 1 read it"));
+}
+
+fn with_shared_file(run: RunId, digest: &str, is_output: bool) -> Ended {
+    let file = SharedFile { name: "s3://b/file".into(), digest: digest.into(), is_output };
+    Ended { shared_files: vec![file], ..ended(run, 0, "") }
+}
+
+#[tokio::test]
+async fn a_rerun_accepts_a_changed_input_only_after_reporting_it() {
+    let mut bench = Bench::new();
+    bench.submit(vec![list("a b")]).await;
+    let worker = bench.worker().await;
+    let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
+    bench.exchange(worker, vec![with_shared_file(runs[0].id, "old", false), ended(runs[1].id, 1, "")]).await.unwrap();
+    for expected in ["a succeeded 1, b failed 2", "a succeeded 1, b succeeded 3"] {
+        bench.rerun("1", |_| ()).await;
+        let run = bench.exchange(worker, Vec::new()).await.unwrap().runs[0].id;
+        bench.exchange(worker, vec![with_shared_file(run, "new", false)]).await.unwrap();
+        assert_eq!(bench.table(1).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn an_item_whose_output_was_overwritten_fails_too() {
+    let mut bench = Bench::new();
+    let worker = bench.worker().await;
+    for (task, results_per_exchange) in [(1, 1), (2, 2)] {
+        bench.submit(vec![list("a b")]).await;
+        let runs = bench.exchange(worker, Vec::new()).await.unwrap().runs;
+        let results = [with_shared_file(runs[0].id, "a", true), with_shared_file(runs[1].id, "b", true)];
+        for results in results.chunks(results_per_exchange) {
+            bench.exchange(worker, results.to_vec()).await.unwrap();
+        }
+        assert_eq!(bench.table(task).await, "a failed 1, b failed 1");
+        let view = bench.view(task).await;
+        assert_eq!(view.items.map(|items| (items.succeeded, items.failed)), Some((0, 2)));
+        assert!(view.error.unwrap().starts_with("item 2 has overwritten s3://b/file"));
+    }
+}
+
+#[tokio::test]
+async fn a_rerun_waits_for_its_dependencies_after_a_restart() {
+    let mut bench = Bench::new();
+    bench.submit(vec![spec("true")]).await;
+    bench.submit(vec![after("1")]).await;
+    let worker = bench.worker().await;
+    bench.work(worker, |_| 0).await;
+    assert_eq!(bench.rerun("1-2", |request| request.all = true).await, "1-2");
+    bench.open("boot 1");
+    bench.work(worker, |run| i32::from(run.task == TaskId(1))).await;
+    let follower = bench.view(2).await;
+    assert_eq!((follower.state, follower.attempts), (TaskState::Cancelled, 1));
+}
+
+#[tokio::test]
+async fn a_rerun_raises_the_limit_of_failures_and_a_copy_keeps_the_index_of_its_item() {
+    let mut bench = Bench::new();
+    bench.submit(vec![TaskSpec { max_failures: 2.try_into().ok(), ..list("a b c") }]).await;
+    let worker = bench.worker().await;
+    bench.work(worker, |_| 1).await;
+    bench.rerun("1", |request| request.max_failures = 3.try_into().ok()).await;
+    bench.work(worker, |run| i32::from(run.item < 2)).await;
+    assert_eq!(bench.table(1).await, "a failed 2, b failed 2, c succeeded 1");
+
+    bench.rerun("1", |request| (request.copy, request.items) = (true, Some(vec![3]))).await;
+    let copy = bench.exchange(worker, Vec::new()).await.unwrap().tasks.remove(0).1;
+    assert_eq!((copy.original_index(0), &copy.items), (2, &list("c").items));
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 /// The result of a task is worth waiting for its storage.
 const OUTPUT_RETRY_TIME: Duration = Duration::from_mins(10);
-/// How many files of an output are compared with those of other items.
+/// How many files an output may have in a folder that all items share. The queue compares each with those of other items.
 const COMPARED_FILES_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +64,9 @@ pub async fn run(
             }
             let foreign = container.as_ref().map(|container| container.foreign_links(path)).transpose()?;
             let foreign = foreign.unwrap_or_default();
+            let among_others = stored_among_others(staged, &foreign, &place)?;
             let skipped = store(file, staged.pattern.as_ref(), &foreign, &place, folder).await?;
-            shared.extend(stored_among_others(staged, &foreign, &place)?);
+            shared.extend(among_others);
             Ok(skipped)
         };
         match Box::pin(work).await {
@@ -100,20 +101,26 @@ fn use_of(input: &StagedFile) -> InputUse {
     }
 }
 
-/// The files that an output has put where the other items of its array store theirs. Other clashes are refused at submission.
+/// The files that an output puts where the other items of its array store theirs. Other clashes are refused at submission.
 fn stored_among_others(
     output: &StagedFile,
     omitted: &[String],
     target: &StoragePath,
-) -> std::io::Result<Vec<SharedFile>> {
+) -> Result<Vec<SharedFile>, StorageError> {
     let (path, is_into) = (Path::new(&output.file.path), target.location.ends_with_slash);
     if !output.pattern.as_ref().is_some_and(|pattern| pattern.is_shared(is_into)) {
         return Ok(Vec::new());
     }
     let own_name = path.file_name().filter(|_| is_into || path.is_file()).unwrap_or_default();
     let top = target.location.join(&own_name.to_string_lossy());
-    let files = files_below(path)?.into_iter().filter(|(_, name)| !omitted.contains(name)).take(COMPARED_FILES_MAX);
+    let mut files = files_below(path)?;
+    files.retain(|(_, name)| !omitted.contains(name));
+    if files.len() > COMPARED_FILES_MAX {
+        let message = format!("a run may store at most {COMPARED_FILES_MAX} files in a folder that all items share");
+        return Err(StorageError::new(ErrorKind::Invalid, message).hint("write `{{.}}` in the URL"));
+    }
     files
+        .into_iter()
         .map(|(path, name)| {
             Ok(SharedFile { name: top.join(&name).to_string(), digest: local::md5(&path)?, is_output: true })
         })

@@ -1,5 +1,7 @@
 //! Request and response bodies of the controller's task API, other than tasks themselves.
 
+use std::num::NonZeroU32;
+
 use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -55,6 +57,9 @@ pub struct RerunRequest {
     /// Replaces the time limit of each run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Replaces the number of failed items after which an array stops.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_failures: Option<NonZeroU32>,
 }
 
 impl RerunRequest {
@@ -62,6 +67,7 @@ impl RerunRequest {
         spec.needs.cpu_milli = self.cpu_milli.unwrap_or(spec.needs.cpu_milli);
         spec.needs.memory_bytes = self.memory_bytes.unwrap_or(spec.needs.memory_bytes);
         spec.timeout_ms = self.timeout_ms.or(spec.timeout_ms);
+        spec.max_failures = self.max_failures.or(spec.max_failures);
     }
 }
 

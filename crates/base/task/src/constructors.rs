@@ -44,7 +44,16 @@ impl ScheduleRequest {
 
 impl RerunRequest {
     pub fn new(ids: TaskSet) -> Self {
-        Self { ids, items: None, all: false, copy: false, cpu_milli: None, memory_bytes: None, timeout_ms: None }
+        Self {
+            ids,
+            items: None,
+            all: false,
+            copy: false,
+            cpu_milli: None,
+            memory_bytes: None,
+            timeout_ms: None,
+            max_failures: None,
+        }
     }
 }
 

@@ -115,10 +115,16 @@ fn check_path(path: &str) -> Result<(), DataError> {
     Ok(())
 }
 
-/// Whether a colon has a digit before it, and exactly two after it.
+/// Whether a colon has one or two digits before it, and exactly two after it. The only letter that may precede a time is the `T`
+/// after a date.
 fn is_within_time(text: &str, colon: usize) -> bool {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let before = text[..colon].trim_end_matches(is_digit);
     let digits_after = text[colon + 1..].bytes().take_while(u8::is_ascii_digit).count();
-    text[..colon].ends_with(|last: char| last.is_ascii_digit()) && digits_after == 2
+    let follows_date = before.strip_suffix('T').is_some_and(|date| date.ends_with(is_digit));
+    (1..=2).contains(&(colon - before.len()))
+        && digits_after == 2
+        && (follows_date || !before.ends_with(char::is_alphabetic))
 }
 
 #[cfg(test)]
@@ -134,6 +140,8 @@ mod tests {
         assert_eq!(parts(DataFile::input("s3://b/t 12:30:05")).unwrap(), "s3://b/t 12:30:05 t 12:30:05");
         assert_eq!(parts(DataFile::input("s3://b/t 12:30:05:t")).unwrap(), "s3://b/t 12:30:05 t");
         assert_eq!(parts(DataFile::input("s3://b/x:y:")).unwrap(), "s3://b/x:y x:y");
+        assert_eq!(parts(DataFile::input("s3://b/p.h5:10x.h5")).unwrap(), "s3://b/p.h5 10x.h5");
+        assert_eq!(parts(DataFile::input("s3://b/01-09T12:30")).unwrap(), "s3://b/01-09T12:30 01-09T12:30");
         for wrong in [DataFile::input("x"), DataFile::input("s3://b/x:../y"), DataFile::output("s3://b/x")] {
             assert_eq!(parts(wrong), None);
         }

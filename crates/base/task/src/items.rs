@@ -4,11 +4,22 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use muster_types::Redacted;
+use serde_json::value::RawValue;
 
 use crate::template::{self, Place, TemplateError, fill_word};
 use crate::{Items, SpecError, TaskSpec};
 
 impl Items {
+    /// The lines that are not empty.
+    pub fn of_lines(text: &str) -> Self {
+        Self::Values(text.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).map(str::to_owned).collect())
+    }
+
+    /// The values of a JSON list. Numbers keep their spelling.
+    pub fn of_json(text: &str) -> Result<Self, serde_json::Error> {
+        Ok(Self::Values(serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter().map(json_text).collect()))
+    }
+
     pub fn count(&self) -> u64 {
         match self {
             Self::Range { first, last, step, .. } if last < first || *step == 0 => 0,
@@ -49,11 +60,27 @@ impl Items {
     }
 }
 
+/// A string is used as it is, and another value as JSON without white space.
+pub(crate) fn json_text(value: &RawValue) -> String {
+    if let Ok(text) = serde_json::from_str(value.get()) {
+        return text;
+    }
+    let (mut compact, mut is_in_string, mut is_escaped) = (String::new(), false, false);
+    for letter in value.get().chars() {
+        is_in_string ^= letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        if is_in_string || !letter.is_ascii_whitespace() {
+            compact.push(letter);
+        }
+    }
+    compact
+}
+
 impl TaskSpec {
     /// Fills an item into the command, the variables, the folder, the inputs and the outputs.
     pub fn fill_in(&mut self, value: &str) -> Result<(), SpecError> {
         self.command = template::fill(&self.command, value)?;
-        for variable in self.env.values_mut().filter(|variable| template::names_item(variable.expose())) {
+        for variable in self.env.values_mut().filter(|variable| template::has_placeholder(variable.expose())) {
             *variable = Redacted::new(fill_word(variable.expose(), value, Place::Text)?);
         }
         if let Some(directory) = &mut self.directory {
@@ -104,7 +131,7 @@ impl TaskSpec {
                 writers.add_paths(number, &run)?;
             }
         }
-        Ok(())
+        writers.check_nesting()
     }
 }
 
@@ -132,6 +159,15 @@ impl Writers {
             }
         }
         Ok(())
+    }
+
+    /// An output may be a folder, whose files would replace those of an output below it.
+    fn check_nesting(&self) -> Result<(), SpecError> {
+        let nested = self.targets.iter().filter_map(|(target, inner)| {
+            let mut writers_above = target.ancestors().skip(1).filter_map(|folder| self.targets.get(folder));
+            Some((*inner, *writers_above.find(|outer| *outer != inner)?))
+        });
+        nested.min().map_or(Ok(()), |(inner, outer)| Err(SpecError::NestedTarget { inner, outer }))
     }
 
     fn add_paths(&mut self, second: i64, run: &TaskSpec) -> Result<(), SpecError> {

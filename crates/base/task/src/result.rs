@@ -54,7 +54,7 @@ pub struct RunDetails {
     /// How the run differed from what its task asks for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// The folder that a failed run has left on its node.
+    /// The folder that the run has left on its node, because it has failed or has written files without having outputs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
     /// The order of the output. Each pair has the positions up to which first stdout and then stderr continue.
@@ -93,7 +93,7 @@ pub struct ItemView {
     pub memory_bytes_max: Option<u64>,
     /// The last line of its standard error, if it has failed.
     pub error: Option<String>,
-    /// The folder that it has left on its node, if it has failed.
+    /// The folder that it has left on its node.
     pub folder: Option<String>,
 }
 

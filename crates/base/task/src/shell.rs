@@ -1,6 +1,6 @@
 //! Finds the script of a shell in a command, and quotes an item for its place in that script.
 
-use muster_types::shell::quote;
+use muster_types::shell::{Dialect, quote, split};
 
 const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 
@@ -12,6 +12,33 @@ enum Open {
     /// A subshell or a substitution of commands.
     Commands,
     Arithmetic,
+}
+
+/// Which shell is meant to read an item as text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// The shell of the script.
+    Own,
+    /// A shell that gets the surrounding quoted word as its script.
+    Inner,
+}
+
+/// The place at which the beginning of a script ends.
+struct Position {
+    /// The innermost comes last.
+    open: Vec<Open>,
+    /// The words of the current command, without their quotes. The last word is unfinished.
+    words: Vec<String>,
+}
+
+impl Position {
+    fn is_in_quotes(&self) -> bool {
+        matches!(self.open.last(), Some(Open::SingleQuote | Open::DoubleQuote))
+    }
+
+    fn is_in_inner_script(&self) -> bool {
+        script_position(&self.words).is_some_and(|at| at + 1 == self.words.len())
+    }
 }
 
 /// The position of the script, also after a wrapper as in `timeout 5 bash -euo pipefail -c SCRIPT`.
@@ -33,24 +60,37 @@ fn script_after_options(command: &[String], mut at: usize) -> Option<usize> {
     has_script.then_some(at)
 }
 
-/// Spells `text` so that a shell reads it as text after `before`. `None` where no quoting is certain to work: in a comment, a
-/// here-document, arithmetic, backticks or `${…}`.
-pub(crate) fn quote_after(before: &str, text: &str) -> Option<String> {
+/// Spells `text` so that its reader takes it as text after `before`. `None` where no quoting is certain to work: in a comment, a
+/// here-document, arithmetic, backticks, `${…}` or the script of another shell than the reader.
+pub(crate) fn quote_after(before: &str, text: &str, reader: Reader) -> Option<String> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "_./:@%+=,-".contains(letter);
     if !text.is_empty() && text.chars().all(is_plain) {
         return Some(text.to_owned());
     }
-    let open = open_after(before).filter(|open| !open.contains(&Open::Arithmetic))?;
-    Some(match open.last() {
-        Some(Open::SingleQuote) => format!("'{}'", quote(text)),
-        Some(Open::DoubleQuote) => format!("\"{}\"", quote(text)),
-        Some(Open::Commands | Open::Arithmetic) | None => quote(text),
+    let position = position_after(before)?;
+    let quoted = match (reader, position.is_in_inner_script()) {
+        (Reader::Own, true) => return None,
+        (Reader::Inner, is_nested) if is_nested || position.is_in_quotes() => {
+            let inner = position_after(position.words.last()?)?;
+            if inner.is_in_quotes() || inner.is_in_inner_script() {
+                return None;
+            }
+            quote(&quote(text))
+        }
+        _ => quote(text),
+    };
+    Some(match position.open.last() {
+        Some(Open::SingleQuote) => format!("'{quoted}'"),
+        Some(Open::DoubleQuote) => format!("\"{quoted}\""),
+        Some(Open::Commands | Open::Arithmetic) | None => quoted,
     })
 }
 
-/// The innermost comes last. `None` if the script ends within something else, or is not understood.
-fn open_after(script: &str) -> Option<Vec<Open>> {
+/// `None` if the script ends within something else than quotes and commands, or is not understood.
+fn position_after(script: &str) -> Option<Position> {
     let mut open = Vec::new();
+    // The rest of the script from the beginning of each unfinished command.
+    let mut commands = vec![script];
     let mut has_here_document = false;
     let mut begins_word = true;
     let mut rest = script;
@@ -91,6 +131,21 @@ fn open_after(script: &str) -> Option<Vec<Open>> {
             _ => {}
         }
         begins_word = letter.is_whitespace() || ";&|(".contains(letter);
+        let depth = open.iter().filter(|open| **open == Open::Commands).count();
+        commands.resize(depth + 1, rest);
+        if matches!(open.last(), None | Some(Open::Commands)) && ";&|\n".contains(letter) {
+            commands[depth] = rest;
+        }
     }
-    Some(open)
+    if open.contains(&Open::Arithmetic) {
+        return None;
+    }
+    Some(Position { open, words: words_of(commands.last()?)? })
+}
+
+/// The last word is empty if the command ends between two words.
+fn words_of(unfinished: &str) -> Option<Vec<String>> {
+    let mut words = split(&format!("{}x", unfinished.replace("\\\n", "")), Dialect::Lenient)?;
+    words.last_mut()?.pop();
+    Some(words)
 }

@@ -79,6 +79,9 @@ pub struct TaskSpec {
     /// An array: the task runs once for each item.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<Items>,
+    /// In a copy of chosen items: the positions that they had in the original, for `MUSTER_ITEM_INDEX`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub item_indexes: Vec<u64>,
     /// An array starts no further items when this many have failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<NonZeroU32>,
@@ -389,6 +392,10 @@ pub enum SpecError {
     )]
     SameTarget { first: i64, second: i64, path: String },
     #[error(
+        "item {inner} would store an output within that of item {outer}; end the URL with a name, as in `{ITEM_MARK}/result`"
+    )]
+    NestedTarget { inner: i64, outer: i64 },
+    #[error(
         "the items {first} and {second} would both write `{path}` in one folder; leave out `--cwd`, so that each run gets its own folder, or write `{ITEM_MARK}` in the path"
     )]
     SamePath { first: i64, second: i64, path: String },
@@ -405,6 +412,11 @@ impl TaskSpec {
     /// The number of runs of the whole task.
     pub fn count(&self) -> u64 {
         self.items.as_ref().map_or(1, Items::count)
+    }
+
+    /// The value of `MUSTER_ITEM_INDEX` for the item at this position.
+    pub fn original_index(&self, index: u64) -> u64 {
+        usize::try_from(index).ok().and_then(|at| self.item_indexes.get(at)).copied().unwrap_or(index)
     }
 
     /// What it runs, for display: `sleep 5`, `python:3 main.py`.

@@ -2,11 +2,13 @@
 //! `{{printf "%03d" .}}`, and `{{"{{"}}` for literal braces. The item gets the encoding of its place, unless it is `{{raw .}}`.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
-use crate::shell;
+use crate::items::json_text;
+use crate::shell::{self, Reader};
 
 /// The schemes whose URLs are percent-encoded. Those of other storage systems contain their paths as they are.
 const WEB_SCHEMES: [&str; 6] = ["http", "https", "dav", "davs", "webdav", "webdavs"];
@@ -33,6 +35,8 @@ pub enum TemplateError {
     Shell(String),
     #[error("it is empty, so its URL would name a whole folder")]
     Empty,
+    #[error("`{0}` contains `..`, so its URL would leave the folder; write `{{{{raw .}}}}` if that is intended")]
+    Parent(String),
 }
 
 /// The kind of text that an item becomes a part of.
@@ -52,9 +56,10 @@ pub fn fill(command: &[String], value: &str) -> Result<Vec<String>, TemplateErro
     command.iter().enumerate().map(|(at, word)| fill_word(word, value, place(at))).collect()
 }
 
-/// Whether a text refers to the item. A password with two braces does not.
-pub(crate) fn names_item(text: &str) -> bool {
-    text.split("{{").skip(1).filter_map(|rest| rest.split_once("}}")).any(|(action, _)| action.contains('.'))
+/// Whether a text refers to the item, or escapes braces. A password with two braces does neither.
+pub(crate) fn has_placeholder(text: &str) -> bool {
+    let mut actions = text.split("{{").skip(1).filter_map(|rest| rest.split_once("}}"));
+    text.contains(r#"{{"{{"}}"#) || actions.any(|(action, _)| action.contains('.'))
 }
 
 pub(crate) fn fill_word(word: &str, value: &str, place: Place) -> Result<String, TemplateError> {
@@ -88,6 +93,7 @@ impl<'a> Action<'a> {
         match function.trim() {
             "raw" => filled.push_str(&operand),
             "quote" if place == Place::Text => filled.push_str(&muster_types::shell::quote(&operand)),
+            "quote" if place == Place::Script => append_quoted(filled, &operand, Reader::Inner)?,
             "" | "quote" => append_encoded(filled, &operand, place)?,
             function => {
                 let format = function.strip_prefix("printf").and_then(|rest| unquoted(rest.trim()));
@@ -103,10 +109,12 @@ impl<'a> Action<'a> {
         if fields.is_empty() {
             return Ok(self.value.into());
         }
-        let item: Value = serde_json::from_str(self.value).unwrap_or_default();
-        match fields.split('.').try_fold(&item, |object, name| object.get(name)) {
-            Some(Value::String(text)) => Ok(text.clone().into()),
-            Some(other) => Ok(other.to_string().into()),
+        let field_of = |object: &'a RawValue, name: &str| {
+            serde_json::from_str::<HashMap<String, &'a RawValue>>(object.get()).ok()?.remove(name)
+        };
+        let item = serde_json::from_str::<&RawValue>(self.value).ok();
+        match item.and_then(|item| fields.split('.').try_fold(item, field_of)) {
+            Some(field) => Ok(json_text(field).into()),
             None => Err(TemplateError::Field { action: self.text.to_owned(), value: self.value.to_owned() }),
         }
     }
@@ -154,17 +162,23 @@ fn unquoted(text: &str) -> Option<&str> {
 
 fn append_encoded(filled: &mut String, text: &str, place: Place) -> Result<(), TemplateError> {
     match place {
-        Place::Script => {
-            let quoted = shell::quote_after(filled, text).ok_or_else(|| TemplateError::Shell(text.to_owned()))?;
-            filled.push_str(&quoted);
-        }
+        Place::Script => append_quoted(filled, text, Reader::Own)?,
         Place::Url if text.is_empty() && filled.ends_with('/') => return Err(TemplateError::Empty),
+        Place::Url if !filled.contains('?') && text.split('/').any(|segment| segment == "..") => {
+            return Err(TemplateError::Parent(text.to_owned()));
+        }
         Place::Url if is_within_web_url(filled) => {
             let encoded = if filled.contains('?') { IN_QUERY } else { IN_PATH };
             filled.extend(utf8_percent_encode(text, encoded));
         }
         Place::Url | Place::Text => filled.push_str(text),
     }
+    Ok(())
+}
+
+fn append_quoted(script: &mut String, text: &str, reader: Reader) -> Result<(), TemplateError> {
+    let quoted = shell::quote_after(script, text, reader).ok_or_else(|| TemplateError::Shell(text.to_owned()))?;
+    script.push_str(&quoted);
     Ok(())
 }
 
@@ -192,6 +206,11 @@ mod tests {
             ("no item }} here", "7", "no item }} here"),
             (r#"{{"{{"}}.Names}} of {{.}}"#, "7", "{{.Names}} of 7"),
             (r#"{{.a}} {{printf "%02d" .b.c}} {{.b}}"#, r#"{"a":"x y","b":{"c":5}}"#, r#"x y 05 {"c":5}"#),
+            (
+                "{{.a}} {{.b}} {{.c}}",
+                r#"{"a":243799254704924441050048792905230269161,"b":0.9205419209999999,"c":[1.10, "x y"]}"#,
+                r#"243799254704924441050048792905230269161 0.9205419209999999 [1.10,"x y"]"#,
+            ),
             ("wc {{quote .}}", "it's", r"wc 'it'\''s'"),
         ];
         for (word, value, expected) in cases {
@@ -239,7 +258,12 @@ mod tests {
             "printf %s {{.}}",
             "printf %s '{{.}}'",
             r#"printf %s "{{.}}""#,
-            r#"printf %s "{{quote .}}""#,
+            "printf %s {{quote .}}",
+            "sh -c 'printf %s {{quote .}}'",
+            r#"true && bash -o pipefail -c ": {{quote .}}; printf %s {{quote .}}""#,
+            "eval 'printf %s {{quote .}}'",
+            r#"sh -c 'printf %s "$0"' {{.}}"#,
+            "sh -c true; printf %s '{{.}}'",
             r#"printf %s "$(printf %s "{{.}}")""#,
             r#"x=$((2 * (1 << 3))); : "${x}" \' `true` a#b; printf %s {{.}}"#,
             "# it's a comment\n: {{.}}; (printf %s {{.}})",
@@ -257,7 +281,15 @@ mod tests {
 
     #[test]
     fn an_item_that_needs_quotes_is_refused_where_they_would_not_work() {
-        for script in ["cat <<END\n{{.}}\nEND", "echo `echo {{.}}`", "echo $(({{.}}))", "echo ${x:-{{.}}}"] {
+        for script in [
+            "cat <<END\n{{.}}\nEND",
+            "echo `echo {{.}}`",
+            "echo $(({{.}}))",
+            "echo ${x:-{{.}}}",
+            "true|bash -o pipefail \\\n -c 'echo {{.}} | cat'",
+            r#"echo "$(sh -c "echo {{.}}")""#,
+            r#"sh -c 'echo "{{quote .}}"'"#,
+        ] {
             assert_eq!(printed(&["sh", "-c", script], "7").unwrap(), "7\n");
             assert_eq!(printed(&["sh", "-c", script], "a b"), Err(TemplateError::Shell("a b".to_owned())));
         }

@@ -68,6 +68,8 @@ fn items_that_would_spoil_results_are_refused() {
     for (items, rest, expected) in [
         (r#"["a","b","./a"]"#, own_url, "the items 1 and 3 would store `out` at the same URL"),
         (r#"["x/a","y/a"]"#, own_name, "the items 1 and 2 would store `y/a`"),
+        (r#"["a","x/../a"]"#, own_url, "item 2: `x/../a` contains `..`"),
+        (r#"["a/sub","ab","a"]"#, own_url, "item 1 would store an output within that of item 3"),
         (r#"["a",""]"#, own_url, "item 2: it is empty"),
         (r#"["a","../b"]"#, own_name, "item 2: `../b` is not a path below"),
         (r#"{"first":5,"last":9}"#, own_input, "the items 5 and 6 would both write `in`"),
@@ -78,6 +80,21 @@ fn items_that_would_spoil_results_are_refused() {
     for rest in [own_url, own_name, shared_input, &format!(r#""directory":"/d/{{{{.}}}}",{own_url}"#)] {
         assert_eq!(refusal(r#"["a","b"]"#, rest), "");
     }
+}
+
+#[test]
+fn a_variable_can_escape_braces() {
+    let mut task = spec(r#"{"command":["a"],"env":{"FORMAT":"{{\"{{\"}}.Names}}"}}"#).unwrap();
+    task.fill_in("1").unwrap();
+    assert_eq!(task.env["FORMAT"].expose(), "{{.Names}}");
+}
+
+#[test]
+fn the_values_of_a_json_list_keep_their_numbers() {
+    let items =
+        crate::Items::of_json(r#"[1.10, "a\tb", {"x \" \\": 123456789012345678901234567890, "y": [ ]}]"#).unwrap();
+    let expected = ["1.10", "a\tb", r#"{"x \" \\":123456789012345678901234567890,"y":[]}"#];
+    assert_eq!(items, crate::Items::Values(expected.map(str::to_owned).to_vec()));
 }
 
 #[test]

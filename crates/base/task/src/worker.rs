@@ -13,10 +13,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Ended, Output, QueueName, Resources, RunId, TaskId, TaskSpec, WorkerId};
 
+/// Rises when workers must treat tasks differently. Since 1, they quote items, and know `files` and `max_failures`.
+const PROTOCOL: u32 = 1;
+
 /// The body of `POST /api/v1/workers`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, JsonSchema, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Attach {
+    /// The version of the worker's protocol, which is now 1. A worker with an older version is refused.
+    #[serde(default)]
+    pub protocol: u32,
     /// The host's name, for display.
     pub name: String,
     /// All resources of the worker.
@@ -35,6 +41,28 @@ pub struct Attach {
     /// The operator who attached it, as set by the controller, whatever the request contains. Only this operator may act for it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
+}
+
+impl Default for Attach {
+    fn default() -> Self {
+        Self {
+            protocol: PROTOCOL,
+            name: String::new(),
+            total: Resources::default(),
+            labels: BTreeMap::new(),
+            queues: Vec::new(),
+            containers: false,
+            enforces_memory: false,
+            by: String::new(),
+        }
+    }
+}
+
+impl Attach {
+    /// Whether the worker would misread the tasks of this release.
+    pub fn is_outdated(&self) -> bool {
+        self.protocol < PROTOCOL
+    }
 }
 
 /// An attached worker, as listed by `GET /api/v1/workers`.
@@ -82,7 +110,7 @@ pub struct Exchange {
 pub struct Reply {
     /// A reply whose number is not above that of the last one received contains nothing new.
     pub number: u64,
-    /// The tasks that `runs` refers to, without their items. Each is included once per reply, however many of its items run.
+    /// The tasks that `runs` refers to, without their items if they have several. Each is included once per reply, however many of its items run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<(TaskId, Arc<TaskSpec>)>,
     /// Runs to start, in this order. The worker ignores those that it already holds: a restarted controller does not know what

@@ -10,7 +10,7 @@ use crate::journal::{Change, Now};
 use crate::limits::Free;
 use crate::placement::Next;
 use crate::queue::Queue;
-use crate::scheduling_class::{Head, SchedulingClass};
+use crate::scheduling_class::{ClassId, Head, SchedulingClass};
 use crate::task::{FailedTries, Lease};
 use crate::workers::Worker;
 
@@ -35,11 +35,12 @@ impl Queue {
     pub(crate) fn assign(&mut self, now: Now, id: WorkerId, hold: &Resources) -> Vec<RunId> {
         let mut runs = Vec::new();
         // A draining worker would otherwise still get tasks that need nothing.
-        if self.is_quiet(now) || hold.is_nothing() {
+        if self.is_quiet(now) || hold.is_nothing() || self.workers[&id].attach.is_outdated() {
             return runs;
         }
         // What did not fit will not fit later in this call either: the free resources only shrink.
         let mut passed: Option<Head> = None;
+        let mut last_chosen: Option<(ClassId, TaskId)> = None;
         let mut with_files = BTreeSet::new();
         while runs.len() < RUNS_MAX
             && with_files.len() < TASKS_WITH_FILES_MAX
@@ -48,16 +49,20 @@ impl Queue {
             let kept = self.shapes.get(head.shape);
             let shape = Arc::clone(&kept.shape);
             let waited_ms = now.wall_ms - kept.oldest_ms().unwrap_or(now.wall_ms);
+            let from = last_chosen.filter(|(class, _)| *class == head.shape).map(|(_, task)| task);
             match self.fit(now, &self.workers[&id], hold, &shape) {
-                Fit::Yes => match self.choose(now, id, head.shape) {
+                Fit::Yes => match self.choose(now, id, head.shape, from) {
                     Some((task, next)) => {
+                        last_chosen = Some((head.shape, task));
                         with_files.extend(shape.has_files.then_some(task));
                         runs.push(self.begin(now, id, task, next));
                     }
                     None => passed = Some(head),
                 },
                 // It has waited too long: this worker gets no other tasks until there is room for it.
-                Fit::Full if waited_ms > self.settings.patience_ms && self.choose(now, id, head.shape).is_some() => {
+                Fit::Full
+                    if waited_ms > self.settings.patience_ms && self.choose(now, id, head.shape, from).is_some() =>
+                {
                     break;
                 }
                 Fit::Limited(Free::At { ms }) => {

@@ -34,6 +34,8 @@ impl Queue {
         let lease = lease.filter(|lease| lease.worker == from && lease.tried.attempt == run.attempt);
         let Some(lease) = lease.copied() else { return self.late_results += 1 };
         let (verdict, tried) = self.judge(now, from, &ended, lease.tried);
+        let has_begun =
+            ended.has_started() && !matches!(ended.outcome, Outcome::NotStarted { .. } | Outcome::NoResources { .. });
 
         let kept = self.shapes.get_mut(task.shape);
         let shape = Arc::clone(&kept.shape);
@@ -79,6 +81,7 @@ impl Queue {
         self.with(run.task, |task| {
             let history = task.history_mut();
             history.running.remove(&item);
+            history.has_begun |= has_begun;
             match (verdict, due_steady_ms) {
                 (Verdict::Succeeded, _) => history.succeeded += 1,
                 (Verdict::Failed, _) => history.failed += 1,
@@ -92,6 +95,19 @@ impl Queue {
         if matches!(verdict, Verdict::Failed) {
             self.stop_after_too_many_failures(run.task);
         }
+        if !has_begun {
+            self.expire_if_late(now, run.task);
+        }
+    }
+
+    /// Counts an item as failed that had succeeded, because its result was destroyed.
+    pub fn revoke_success(&mut self, id: TaskId) {
+        self.with(id, |task| {
+            let history = task.history_mut();
+            history.succeeded -= 1;
+            history.failed += 1;
+        });
+        self.conclude();
     }
 
     /// Returns what happens to the item, and its tries including this run.
@@ -99,7 +115,8 @@ impl Queue {
         let task = &self.tasks[&ended.run.task];
         let rules = &self.shapes.get(task.shape).shape.retry;
         let ending = task.history.as_ref().and_then(|history| history.ending.as_ref()).map(|(state, _)| *state);
-        let may_move = tried.failed_on.contains(&None) && ending.is_none();
+        // An item that is back on a worker on which it has failed has already waited for the others.
+        let may_move = tried.failed_on.contains(&None) && !tried.failed_on.contains(&Some(from)) && ending.is_none();
         tried.returned += u32::from(!ended.has_started());
         if ended.outcome.may_be_due_to_worker() {
             tried.failed_on.rotate_right(1);
@@ -109,7 +126,7 @@ impl Queue {
         // A program that has not started has done nothing, so it tries other workers without using up its retries.
         let is_unstarted = ended.outcome.failure() == Some(Failure::Start);
         if is_unstarted && may_move && !forbids_repetition(rules) && self.has_other_worker(now, task, &tried) {
-            tried.avoids_until_ms = u64::MAX;
+            tried.avoids_until_ms = now.steady_ms.saturating_add(self.settings.patience_ms.unsigned_abs());
             return (Verdict::Again { pause_ms: 0 }, tried);
         }
 
@@ -128,7 +145,8 @@ impl Queue {
         let task = &self.tasks[&id];
         let Some(history) = task.history.as_ref().filter(|_| task.waiting() > 0) else { return };
         if let Some(most) = history.failures_max.filter(|most| history.failed >= most.get()) {
-            self.end(id, TaskState::Failed, &format!("it has reached its limit of failed items, {most}").into());
+            let reason = format!("it has reached its limit of failed items, {most}; `rerun --max-failures` raises it");
+            self.end(id, TaskState::Failed, &reason.into());
         }
     }
 }

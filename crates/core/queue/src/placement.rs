@@ -15,7 +15,7 @@ use crate::task::{FailedTries, RunHistory, Task};
 const FAILURES_MAX: u32 = 3;
 /// After this time, such a worker gets one more item, since the items may have been at fault. The time doubles with each trial.
 const TRIAL_MS: u64 = 5 * 60_000;
-/// How many tasks of a class, and how many retries of a task, are considered for one run.
+/// How many retries of a task are considered for one run.
 const CANDIDATES_MAX: usize = 64;
 
 /// What a worker has done with the items of one array.
@@ -79,10 +79,16 @@ impl RunHistory {
 }
 
 impl Queue {
-    /// The first ready task of a class that has an item for this worker.
-    pub(crate) fn choose(&self, now: Now, worker: WorkerId, class: ClassId) -> Option<(TaskId, Next)> {
-        let mut candidates = self.shapes.get(class).ready_tasks().take(CANDIDATES_MAX);
-        candidates.find_map(|id| Some((id, self.item_for(now, worker, id)?)))
+    /// The first ready task of a class that has an item for this worker. The tasks before `from` are known to have none.
+    pub(crate) fn choose(
+        &self,
+        now: Now,
+        worker: WorkerId,
+        class: ClassId,
+        from: Option<TaskId>,
+    ) -> Option<(TaskId, Next)> {
+        let from = from.map(|id| (self.tasks[&id].accepted_ms, id));
+        self.shapes.get(class).ready_tasks(from).find_map(|id| Some((id, self.item_for(now, worker, id)?)))
     }
 
     pub(crate) fn item_for(&self, now: Now, worker: WorkerId, id: TaskId) -> Option<Next> {
@@ -91,6 +97,11 @@ impl Queue {
         let is_unproven = task.total > 1 && !history.record(worker).has_succeeded;
         if is_unproven && (self.is_filled_by(worker, id) || self.is_taken_off(now, worker, task)) {
             return None;
+        }
+        // A trial must not use up the last attempt of an item that the other workers can run.
+        let is_trial = is_unproven && history.succeeded > 0 && history.record(worker).failures >= FAILURES_MAX;
+        if is_trial && history.next < task.total {
+            return Some(Next::Fresh);
         }
         let is_avoided = |tried: &FailedTries| {
             tried.failed_on.contains(&Some(worker))

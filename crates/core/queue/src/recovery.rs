@@ -26,8 +26,6 @@ pub struct Stored<'a> {
     /// Items that have started and have no result.
     pub items: Vec<StoredItem>,
     pub ending: Option<(TaskState, String)>,
-    /// Whether it had ended, and so waits for its dependencies again.
-    pub is_rerun: bool,
     /// The names of the workers on which an item has succeeded.
     pub succeeded_on: BTreeSet<String>,
     /// The names of the workers that may have caused the failure of an item.
@@ -65,7 +63,6 @@ impl<'a> Stored<'a> {
             failed: 0,
             items: Vec::new(),
             ending: None,
-            is_rerun: false,
             succeeded_on: BTreeSet::new(),
             failed_on: BTreeSet::new(),
         }
@@ -134,7 +131,12 @@ impl Queue {
             history.next = small(stored.next);
             history.succeeded = small(stored.succeeded);
             history.failed = small(stored.failed);
-            history.ending = stored.ending.as_ref().map(|(state, reason)| (*state, reason.as_str().into()));
+            history.has_begun =
+                stored.succeeded + stored.failed > 0 || stored.items.iter().any(|item| item.failures > 0);
+            // Otherwise a dependency may just have cancelled it.
+            if let Some((state, reason)) = &stored.ending {
+                history.ending = Some((*state, reason.as_str().into()));
+            }
             for (item, tried, worker, due_steady_ms) in places {
                 match (worker, due_steady_ms) {
                     (Some(worker), _) => drop(history.running.insert(item, Lease { tried, worker, begun: true })),

@@ -81,9 +81,9 @@ impl SchedulingClass {
 }
 
 impl Kept {
-    /// In the order in which they are to start.
-    pub(crate) fn ready_tasks(&self) -> impl Iterator<Item = TaskId> {
-        self.ready.iter().map(|(_, task)| *task)
+    /// In the order in which they are to start. `from` has the time of acceptance and the number of the first.
+    pub(crate) fn ready_tasks(&self, from: Option<(i64, TaskId)>) -> impl Iterator<Item = TaskId> {
+        self.ready.range(from.unwrap_or((i64::MIN, TaskId(0)))..).map(|(_, task)| *task)
     }
 
     /// When the oldest ready task was accepted.

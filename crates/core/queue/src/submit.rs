@@ -4,7 +4,7 @@ use muster_task::{Dependency, DependsOn, SpecError, TaskId, TaskSpec};
 
 use crate::journal::Now;
 use crate::queue::Queue;
-use crate::recovery::Stored;
+use crate::recovery::{Stored, Where};
 use crate::scheduling_class::SchedulingClass;
 use crate::task::{Follower, Task};
 use crate::timers::Date;
@@ -137,8 +137,8 @@ impl Queue {
         if let Some(key) = unique {
             self.uniques.entry(key).or_insert(id);
         }
-        // A task that has started has already waited for its dependencies.
-        if stored.next == 0 || stored.is_rerun {
+        // Only a task that runs has certainly waited for its dependencies. Earlier runs may precede a rerun of both.
+        if !stored.items.iter().any(|item| matches!(item.at, Where::Worker(_))) {
             self.follow_all(id, &spec.after, past);
         }
     }

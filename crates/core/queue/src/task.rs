@@ -28,6 +28,8 @@ pub(crate) struct RunHistory {
     pub(crate) paused: BTreeMap<u32, Paused>,
     pub(crate) succeeded: u32,
     pub(crate) failed: u32,
+    /// Whether the program of a run that has ended may have started.
+    pub(crate) has_begun: bool,
     /// The number of dependencies that have not ended, plus 1 for a start time in the future.
     pub(crate) held_by: u32,
     /// Set if no further items start.

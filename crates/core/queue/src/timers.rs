@@ -78,22 +78,23 @@ impl Queue {
                         history.held_by -= 1;
                     });
                 }
-                Date::Deadline => {
-                    let has_begun = self
-                        .tasks
-                        .get(&id)
-                        .and_then(|task| task.history.as_ref())
-                        .is_some_and(|history| history.next > 0);
-                    if !has_begun {
-                        self.end(id, TaskState::Expired, &"its deadline passed before it began".into());
-                    }
-                }
+                Date::Deadline => self.expire_if_late(now, id),
             }
         }
         if self.timers.limit_ms.is_some_and(|due_ms| due_ms <= now.steady_ms) {
             self.timers.limit_ms = None;
         }
         self.conclude();
+    }
+
+    /// Ends a task whose deadline has passed before its program has started. A run that a worker holds may have started, so its
+    /// result decides.
+    pub(crate) fn expire_if_late(&mut self, now: Now, id: TaskId) {
+        let Some(history) = self.tasks.get(&id).and_then(|task| task.history.as_ref()) else { return };
+        let is_late = history.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now.wall_ms);
+        if is_late && !history.has_begun && history.running.is_empty() {
+            self.end(id, TaskState::Expired, &"its deadline passed before it began".into());
+        }
     }
 
     /// Time until the next event that is due by itself.

@@ -73,7 +73,7 @@ impl Worker {
 
     /// Whether it accepts tasks that fit, now or later.
     pub(crate) fn takes_work(&self) -> bool {
-        !self.is_gone && !self.is_leaving
+        !self.is_gone && !self.is_leaving && !self.attach.is_outdated()
     }
 
     pub(crate) fn stop(&mut self, stop: Stop) {
@@ -144,7 +144,8 @@ impl Queue {
     /// Returns new runs for a worker that wants to hold this much in total. Unacknowledged content is repeated.
     pub fn answer(&mut self, now: Now, id: WorkerId, hold: &Resources) -> Result<Answer, UnknownWorker> {
         let worker = self.workers.get(&id).filter(|worker| !worker.is_gone && worker.until_ms > now.steady_ms);
-        worker.ok_or(UnknownWorker(id))?;
+        // A worker from before an upgrade finishes its runs. Then it must attach again, and learns why it is refused.
+        worker.filter(|worker| !worker.attach.is_outdated() || !worker.runs.is_empty()).ok_or(UnknownWorker(id))?;
         let runs = self.assign(now, id, hold);
         let worker = self.workers.get_mut(&id).expect("it was there");
         worker.is_leaving = hold.is_nothing();

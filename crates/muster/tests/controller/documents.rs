@@ -76,6 +76,7 @@ const COMMANDS: [(&str, &str); 68] = [
     ("task-wait", "task wait last"),
     ("task-explain", "task explain last"),
     ("task-forecast", "task forecast"),
+    ("task-items", "task items last"),
     ("task-ls", "task ls"),
     ("task-schedule-ls", "task schedule ls"),
     ("task-show", "task show last"),

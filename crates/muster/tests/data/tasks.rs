@@ -100,7 +100,9 @@ fn an_array_fails_if_its_script_changes_or_its_items_overwrite_each_other() {
         exits 1 run --array 1-2 --input $HERE/script -- ./script; says '^1.2 .*script has changed since item 1 read it'
         run --array 1-2 --output out:$HERE/merged -- sh -c 'mkdir out; echo same >out/README; echo {{.}} >out/{{.}}'
         exits 1 run --array 1-2 --output out:$HERE/merged -- sh -c 'mkdir out; echo {{.}} >out/result'
-        says 'overwritten .*merged/result, which item 1 had stored'",
+        says 'overwritten .*merged/result, which item 1 had stored'
+        exits 1 run --array 1-2 --output out:$HERE/many -- sh -c 'mkdir out; cd out; seq 1001 | xargs touch'
+        says 'at most 1000 files'; test ! -e many",
     );
 }
 

@@ -75,9 +75,10 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
     lab.describe("count: 3", &web("perl /shared/server.pl", 2));
     lab.muster("up").success();
     answers("n-1 2");
-    lab.describe("count: 3", &web("exit 7", 3));
+    lab.describe("count: 3", &web("expr 4000 + 711; exit 7", 3));
     let failed = lab.muster("up").exits(3);
     assert_says(&failed, "exit code 7");
+    assert_says(&failed, ": 4711");
     assert_says(&failed, "was rolled back");
     answers("n-. 2");
 

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_executor::{Engine, Shared};
+use muster_executor::{Engine, Shared, remove_old_folders};
 use muster_queue_port::{QueueError, WorkSource};
 use muster_stdx::{Backoff, OnError, Supervisor};
 use muster_sys::session::UserIds;
@@ -19,6 +19,7 @@ use crate::slots::Slots;
 
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LONGEST: Duration = Duration::from_secs(5);
+const CLEANING_INTERVAL: Duration = Duration::from_hours(1);
 
 pub struct Config {
     /// The worker's resources and whose tasks it accepts.
@@ -100,6 +101,8 @@ impl Worker {
         let run_queue = Arc::new(RunQueue::new(hello.total.clone(), stops.drain.clone()));
         let outbox = Arc::new(Outbox::default());
         let slots = Arc::new(Slots::new(Arc::clone(&run_queue), Arc::clone(&outbox), Arc::new(shared)));
+        let cleaning = Supervisor::new();
+        cleaning.spawn("old folders of runs", OnError::Log, clean());
         let result = loop {
             let Some(attached) = attach(&*self.source, &hello, &stops, &tell).await else { break Ok(()) };
             let (worker, lease, sent) = match attached {
@@ -134,6 +137,7 @@ impl Worker {
                 }
             }
         };
+        cleaning.shutdown(Duration::ZERO).await;
         run_queue.close();
         // The threads end after their runs, which have already ended.
         let ended = tokio::task::spawn_blocking(move || slots.join()).await;
@@ -172,6 +176,16 @@ async fn attach(source: &dyn WorkSource, hello: &Attach, stops: &Stops, tell: &O
             () = stops.drain.cancelled() => {}
             () = stops.quit.cancelled() => {}
             _ = backoff.wait() => {}
+        }
+    }
+}
+
+/// Lets kept folders expire also while no runs with files start.
+async fn clean() -> Result<(), tokio::task::JoinError> {
+    loop {
+        tokio::time::sleep(CLEANING_INTERVAL).await;
+        if let Err(error) = tokio::task::spawn_blocking(remove_old_folders).await? {
+            tracing::warn!(%error, "cannot remove the old folders of runs");
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::work::{Steps, Work};
 /// Complete files are flushed and renamed together when there are this many, or when they are this large.
 const BATCH_FILES: usize = 512;
 const BATCH_BYTES: u64 = 64 << 20;
-const FAILURES_MAX: usize = 100;
+const FAILURES_MAX: usize = 100_000;
 
 pub(super) struct Update<'a> {
     pub(super) target: &'a Target,

@@ -9,7 +9,7 @@ use muster_task::{DependsOn, Items, RerunRequest, TaskId, TaskSpec};
 use crate::driver::Driver;
 use crate::error::Fault;
 use crate::load::{past, restore};
-use crate::rows::{integer, natural};
+use crate::rows::{INPUT_CHANGED, integer, natural};
 
 const REFUSALS_MAX: usize = 100;
 /// A rerun of chosen items needs a row for each item that has never started.
@@ -83,8 +83,10 @@ pub(crate) fn indexes(task: TaskId, spec: &TaskSpec, numbers: &[i64]) -> Result<
 pub(crate) fn copy(original: TaskSpec, request: &RerunRequest, chosen: Option<BTreeSet<u64>>) -> TaskSpec {
     let mut copy = TaskSpec { after: Vec::new(), not_before: None, deadline: None, ..original };
     request.apply_to(&mut copy);
-    if let Some((items, chosen)) = copy.items.as_mut().zip(chosen) {
-        *items = Items::Values(chosen.into_iter().filter_map(|index| items.value(index)).collect());
+    if let Some((items, chosen)) = copy.items.as_ref().zip(chosen) {
+        let values = chosen.iter().filter_map(|index| items.value(*index)).collect();
+        copy.item_indexes = chosen.iter().map(|index| copy.original_index(*index)).collect();
+        copy.items = Some(Items::Values(values));
     }
     copy
 }
@@ -94,7 +96,8 @@ impl Driver {
     pub(crate) fn rerun_task(&mut self, now: Now, rerun: &mut Rerun, candidate: &Row) -> Result<bool, Fault> {
         let id = TaskId(natural(candidate.get(0)?));
         let is_requested = rerun.request.ids.contains(id);
-        let was_follower = candidate.get::<Option<String>>(1)?.is_some_and(|reason| is_due_to_dependency(&reason));
+        let reason = candidate.get::<Option<String>>(1)?.unwrap_or_default();
+        let was_follower = is_due_to_dependency(&reason);
         if !is_requested && (!was_follower || candidate.get::<bool>(2)?) {
             return Ok(false);
         }
@@ -134,6 +137,10 @@ impl Driver {
             Some(chosen) => reopen_chosen(&self.connection, id, chosen, unstarted)?,
             None => reopen_items(&self.connection, id, is_requested && rerun.request.all)?,
         }
+        // Only a user who was told about a changed input accepts its new version by a rerun.
+        if reason == INPUT_CHANGED {
+            self.connection.execute("DELETE FROM shared_file WHERE task = ?1 AND is_output = 0", params![id.0])?;
+        }
         reopen_task(&self.connection, id, &spec)?;
         self.specs.drop(id);
         restore(&self.connection, now, &mut self.queue, id)?;
@@ -144,12 +151,10 @@ impl Driver {
     }
 }
 
-/// Who reruns a task accepts the present versions of its inputs.
 fn reopen_task(connection: &Connection, id: TaskId, spec: &TaskSpec) -> Result<(), Fault> {
     let sql = "UPDATE task SET state = NULL, ending = NULL, reason = NULL, ended_ms = NULL, forget_ms = NULL, spec = ?2
                WHERE id = ?1";
-    connection.execute(sql, params![id.0, serde_json::to_string(spec)?])?;
-    Ok(connection.execute("DELETE FROM shared_file WHERE task = ?1 AND is_output = 0", params![id.0])?)
+    Ok(connection.execute(sql, params![id.0, serde_json::to_string(spec)?])?)
 }
 
 const REOPEN: &str = "UPDATE item SET result = NULL, worker = NULL, due_ms = 0, failures = 0 WHERE task = ?1";

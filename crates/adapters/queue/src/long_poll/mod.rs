@@ -28,7 +28,7 @@ impl Driver {
         mut request: Exchange,
         answer: Answer<Reply>,
     ) -> Result<(), Fault> {
-        self.compare_shared_files(worker, &mut request)?;
+        self.compare_shared_files(now, worker, &mut request)?;
         match self.parked.remove(&worker) {
             // A later request has overtaken this one. Its results still count.
             Some(parked) if parked.turn > request.turn => {

@@ -20,7 +20,7 @@ pub struct ItemFilter {
 
 /// The output is read only for a failure without details, whose last line is not stored.
 const COLUMNS: &str = "item, attempt - returned, outcome, ran_on, started_ms, duration_us, memory_bytes_max, result,
-                       worker IS NOT NULL, CASE WHEN result IS DISTINCT FROM 1 THEN details END,
+                       worker IS NOT NULL, details,
                        CASE WHEN result = 2 AND details IS NULL AND stderr_bytes = 0 THEN stderr END";
 
 pub(crate) fn page(connection: &Connection, task: TaskId, filter: ItemFilter) -> Result<ItemPage, Fault> {

@@ -7,9 +7,12 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::compile::Compiled;
 use muster_failover::operator::{Edited, Edits};
-use muster_failover::{Catalog, Definition, Service, base_name, check_together};
+use muster_failover::{Catalog, Definition, LOG_MARK, Service, base_name, check_together};
 
 use super::ServiceClient;
+
+/// How many lines of a failed program are quoted.
+const QUOTED_LINES: usize = 20;
 
 impl ServiceClient<'_> {
     /// Carries out the planned edits, and no others. Updates happen one after the other, and end at the first failure.
@@ -116,10 +119,21 @@ impl ServiceClient<'_> {
         let Err(failure) = self.wait_until_running(&names, &names).await else {
             return self.edit(name, |service, _| service.previous = None).await;
         };
+        self.quote_output(name).await;
         self.context.reporter.notice(&format!("{}; rolling back", failure.message()));
         self.roll_back(name).await?;
         let hint = format!("`muster service logs {name}` shows its output; correct the file and run `muster up` again");
         Err(Failure::new(format!("the update of {name} failed and was rolled back"), hint, ExitStatus::FAILED))
+    }
+
+    /// Shows the last lines that a service has written on a node on which it has failed.
+    async fn quote_output(&mut self, name: &str) {
+        let node = self.survey().failure(name).and_then(|(_, nodes)| nodes.first().map(|node| (*node).to_owned()));
+        let Some(node) = node else { return };
+        let log = self.logs(base_name(name)).await.remove(&node).unwrap_or_default();
+        for line in last_output(&log) {
+            self.context.reporter.notice(&format!("{node}: {line}"));
+        }
     }
 
     /// Restores the previous program of a service, and then of those of its copies that have the new one.
@@ -173,4 +187,13 @@ fn check_rules(catalog: &Catalog) -> Result<(), Failure> {
     let all = catalog.services.iter().map(|(name, service)| (base_name(name), &service.definition)).collect();
     let Some((name, message)) = check_together(&all).pop() else { return Ok(()) };
     Err(Failure::usage(message, format!("change or remove the service {name} first")))
+}
+
+/// The end of the last output between the marks of the agent.
+fn last_output(log: &str) -> Vec<&str> {
+    let is_mark = |line: &&str| line.starts_with(LOG_MARK);
+    let lines = log.lines().rev().skip_while(is_mark).take_while(|line| !is_mark(line));
+    let mut lines: Vec<&str> = lines.take(QUOTED_LINES).collect();
+    lines.reverse();
+    lines
 }

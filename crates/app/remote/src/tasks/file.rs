@@ -1,4 +1,4 @@
-//! Reads tasks from a file with one JSON document per line. Reads in parts, because millions of tasks may not fit into memory.
+//! Reads tasks from a file with one JSON document per line. Reads them one by one, because millions of tasks may not fit into memory.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Seek as _};
@@ -6,9 +6,9 @@ use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_server::tasks::TaskReader;
-use muster_task::TaskSpec;
 use muster_types::text::without_mark;
+
+use super::local_options::{self, WrittenTask};
 
 pub(super) struct TaskFile {
     name: String,
@@ -35,18 +35,8 @@ impl TaskFile {
         Ok(tasks)
     }
 
-    /// Returns the next tasks, at most `most`; none at the end.
-    pub(super) fn next(&mut self, most: usize) -> Result<Vec<TaskSpec>, Failure> {
-        let mut specs = Vec::new();
-        while specs.len() < most
-            && let Some(spec) = self.next_one()?
-        {
-            specs.push(spec);
-        }
-        Ok(specs)
-    }
-
-    fn next_one(&mut self) -> Result<Option<TaskSpec>, Failure> {
+    /// `None` at the end.
+    pub(super) fn next_one(&mut self) -> Result<Option<WrittenTask>, Failure> {
         let mut line = String::new();
         while line.trim().is_empty() {
             line.clear();
@@ -55,9 +45,10 @@ impl TaskFile {
                 return Ok(None);
             }
         }
-        let spec = TaskReader::default().one(without_mark(line.as_bytes())).map_err(|error| self.failed(&error))?;
-        spec.check().and_then(|()| spec.check_items()).map_err(|error| self.failed(&error))?;
-        Ok(Some(spec))
+        let task =
+            local_options::read(without_mark(line.as_bytes())).map_err(|error| self.failed(&format!("{error:#}")))?;
+        task.spec.check().and_then(|()| task.spec.check_items()).map_err(|error| self.failed(&error))?;
+        Ok(Some(task))
     }
 
     fn failed(&self, error: &dyn std::fmt::Display) -> Failure {
@@ -79,13 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_are_read_in_parts_and_a_mistake_is_reported_with_its_line() {
+    fn tasks_are_read_in_order_and_a_mistake_is_reported_with_its_line() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tasks");
         fs_err::write(&path, "{\"command\":[\"a\"]}\n\n{\"command\":[\"b\"]}\n{\"command\":[\"c\"]}").unwrap();
         let mut tasks = TaskFile::open(&path).unwrap();
-        let mut next = || tasks.next(2).unwrap().into_iter().map(|spec| spec.command.concat()).collect::<String>();
-        assert_eq!([next(), next(), next()], ["ab", "c", ""]);
+        let mut next = || tasks.next_one().unwrap().map(|task| task.spec.command.concat()).unwrap_or_default();
+        assert_eq!([next(), next(), next(), next()], ["a", "b", "c", ""]);
         fs_err::write(&path, "{\"command\":[\"a\"]}\n\n{}\n").unwrap();
         let Err(failure) = TaskFile::open(&path) else { panic!("it has a mistake") };
         assert!(failure.message().contains("tasks:3: `command` is empty"), "{}", failure.message());

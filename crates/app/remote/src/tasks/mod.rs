@@ -2,6 +2,7 @@
 
 pub mod change;
 mod file;
+mod local_options;
 pub mod output;
 pub mod sent_files;
 pub mod state;

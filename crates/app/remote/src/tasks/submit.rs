@@ -9,9 +9,12 @@ use muster_task::{Dependency, TaskId, TaskSet, TaskSpec, Tasks};
 
 use super::Client;
 use super::file::TaskFile;
+use super::local_options::WrittenTask;
 
 /// Tasks from a file that are sent in one request; each request is accepted completely or not at all.
 const REQUEST_TASKS: usize = 10_000;
+/// A request also ends after this many tasks that send files along.
+const REQUEST_TASKS_WITH_FILES: usize = 8;
 
 pub async fn submit(mut spec: TaskSpec, client: &Client, context: &Context) -> Result<TaskSet, Failure> {
     for file in spec.outputs.iter().filter(|file| spec.count() > 1 && file.is_shared(file.url.ends_with('/'))) {
@@ -21,9 +24,7 @@ pub async fn submit(mut spec: TaskSpec, client: &Client, context: &Context) -> R
         ));
     }
     if !spec.files.is_empty() && spec.outputs.is_empty() {
-        context
-            .reporter
-            .notice("Each run gets a new folder, which is removed after its success; `--output` stores its files");
+        context.reporter.notice("Each run gets a new folder on its worker; `--output` stores its files elsewhere");
     }
     add_current_folder(&mut spec);
     let accepted: Tasks = client.post("/api/v1/tasks", &spec).await?;
@@ -32,18 +33,32 @@ pub async fn submit(mut spec: TaskSpec, client: &Client, context: &Context) -> R
 
 /// Submits the tasks of a file with one JSON document per line; `-` is standard input.
 pub async fn submit_file(path: &Path, client: &Client) -> Result<TaskSet, Failure> {
-    let mut ids = TaskSet::default();
+    let (mut ids, mut part, mut with_files) = (TaskSet::default(), Vec::new(), 0);
     let mut file = TaskFile::open(path)?;
-    loop {
-        let mut part = file.next(REQUEST_TASKS).map_err(|failure| partly(failure, &ids))?;
-        if part.is_empty() {
-            break;
+    while let Some(WrittenTask { mut spec, after_last }) = file.next_one().map_err(|failure| partly(failure, &ids))? {
+        // `last` is the task of the line before, which needs its number first.
+        if part.len() == REQUEST_TASKS || with_files == REQUEST_TASKS_WITH_FILES || !after_last.is_empty() {
+            submit_part(std::mem::take(&mut part), &mut ids, client).await?;
+            with_files = 0;
         }
-        part.iter_mut().for_each(add_current_folder);
-        let accepted: Result<Tasks, Failure> = client.post("/api/v1/tasks", &part).await;
-        ids.extend(accepted.map_err(|failure| partly(failure, &ids))?.ids.iter());
+        for text in after_last {
+            let own_last = ids.ranges().last().map(|range| text.replace("last", &range.end().to_string()));
+            spec.after.push(dependency(&own_last.unwrap_or(text), client).await?);
+        }
+        add_current_folder(&mut spec);
+        with_files += usize::from(!spec.files.is_empty());
+        part.push(spec);
     }
+    submit_part(part, &mut ids, client).await?;
     Ok(ids)
+}
+
+async fn submit_part(part: Vec<TaskSpec>, ids: &mut TaskSet, client: &Client) -> Result<(), Failure> {
+    if !part.is_empty() {
+        let accepted: Tasks = client.post("/api/v1/tasks", &part).await.map_err(|failure| partly(failure, ids))?;
+        ids.extend(accepted.ids.iter());
+    }
+    Ok(())
 }
 
 /// A task without a folder runs in the current one, if its worker has it.
@@ -55,13 +70,17 @@ fn add_current_folder(spec: &mut TaskSpec) {
 
 /// Reads a file of the same format that has exactly one task.
 pub fn single_task(path: &Path) -> Result<TaskSpec, Failure> {
-    let Ok([spec]) = <[TaskSpec; 1]>::try_from(TaskFile::open(path)?.next(2)?) else {
+    let mut file = TaskFile::open(path)?;
+    let (Some(task), None) = (file.next_one()?, file.next_one()?) else {
         return Err(Failure::usage(
             format!("{} must contain one task", path.display()),
             "add a schedule for each task",
         ));
     };
-    Ok(spec)
+    if !task.after_last.is_empty() {
+        return Err(Failure::usage("the task of a schedule cannot run after `last`", "write the number of that task"));
+    }
+    Ok(task.spec)
 }
 
 /// Replaces `last` by the number of the newest task.

@@ -524,3 +524,55 @@ fn tasks_that_no_worker_can_run_are_neither_ahead_nor_forecast() {
     let forecast = bench.queue.forecast(None);
     assert_eq!((forecast.items, forecast.without_worker), (2, 1));
 }
+
+fn missing_program() -> Outcome {
+    Outcome::NotStarted { message: String::new() }
+}
+
+#[test]
+fn tasks_that_cannot_start_block_no_others_and_wait_a_minute_for_a_busy_worker() {
+    let mut bench = Bench::new();
+    let (busy, idle) = (bench.worker(1), bench.worker(100));
+    bench.submit(|_| ());
+    bench.next(busy, 1);
+    for _ in 0..100 {
+        bench.submit(|_| ());
+    }
+    let fail_all = |bench: &mut Bench| {
+        for run in bench.next(idle, 100) {
+            bench.end(idle, run, missing_program());
+        }
+    };
+    fail_all(&mut bench);
+    let healthy = bench.submit(|_| ());
+    let runs = bench.next(idle, 100);
+    assert_eq!(ids(&runs), [healthy.0]);
+    bench.end(idle, runs[0], OK);
+    bench.pass(60_000);
+    fail_all(&mut bench);
+    assert_eq!(bench.over.iter().filter(|(_, state, _)| *state == TaskState::Failed).count(), 100);
+}
+
+#[test]
+fn a_task_expires_if_its_runs_have_not_started() {
+    for outcome in [missing_program(), Outcome::Returned] {
+        for (before_ms, after_ms) in [(0, 1000), (1000, 0)] {
+            let mut bench = Bench::new();
+            let id = bench.submit(|spec| spec.deadline = Timestamp::from_millisecond(START_MS + 1000).ok());
+            let (worker, _other) = (bench.worker(1), bench.worker(1));
+            let run = bench.next(worker, 1)[0];
+            bench.pass(before_ms);
+            bench.end(worker, run, outcome.clone());
+            bench.pass(after_ms);
+            assert_eq!(bench.over, [(id, TaskState::Expired, Some("its deadline passed before it began".into()))]);
+        }
+    }
+}
+
+#[test]
+fn a_worker_from_before_an_upgrade_gets_no_tasks() {
+    let mut bench = Bench::new();
+    bench.submit(|_| ());
+    bench.queue.restore_worker(bench.now, 1, WorkerId(1), Attach { protocol: 0, ..Attach::default() }, 1000);
+    assert!(bench.queue.answer(bench.now, WorkerId(1), &Resources::default()).is_err());
+}

@@ -1,5 +1,6 @@
 //! `muster task cancel` and `rerun`: cancel tasks, or run them again.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use muster_app::error::Failure;
@@ -59,6 +60,9 @@ pub(super) struct RerunArgs {
     /// Another maximum duration of one run: 90s, 2h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
+    /// Another number of failed items after which an array stops
+    #[arg(long, value_name = "NUMBER")]
+    max_failures: Option<NonZeroU32>,
 }
 
 #[derive(Debug, Clone)]
@@ -99,6 +103,7 @@ pub(super) async fn rerun(args: RerunArgs, client: &Client, context: &CommandCon
         cpu_milli: args.cpus.map(milli).transpose()?,
         memory_bytes: args.memory.map(|memory| memory.0),
         timeout_ms: args.timeout.map(ms),
+        max_failures: args.max_failures,
     };
     let RerunResult { ids, refused } = change::rerun(&request, client).await?;
     let what = if args.copy { "submitted" } else { "queued again" };

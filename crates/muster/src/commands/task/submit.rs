@@ -248,20 +248,12 @@ impl TaskOptions {
 impl Array {
     fn items(self) -> Result<Option<Items>, Failure> {
         if let Some(path) = self.each_line {
-            let text = read(&path)?;
-            let lines = text.split(['\n', '\r']).filter(|line| !line.trim().is_empty());
-            return Ok(Some(Items::Values(lines.map(str::to_owned).collect())));
+            return Ok(Some(Items::of_lines(&read(&path)?)));
         }
         let Some(path) = self.each_json else { return Ok(self.numbers) };
-        let values: Vec<serde_json::Value> = serde_json::from_str(&read(&path)?).map_err(|error| {
+        Items::of_json(&read(&path)?).map(Some).map_err(|error| {
             Failure::new(format!("{} is not a JSON list: {error}", path.display()), "", ExitStatus::BAD_FILE)
-        })?;
-        // Strings are used as they are, other values as JSON.
-        let text = |value| match value {
-            serde_json::Value::String(text) => text,
-            other => other.to_string(),
-        };
-        Ok(Some(Items::Values(values.into_iter().map(text).collect())))
+        })
     }
 }
 

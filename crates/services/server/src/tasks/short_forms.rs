@@ -39,7 +39,7 @@ impl TaskReader {
         serde_json::from_value(request.into())
     }
 
-    fn expand(&mut self, written: Map<String, Value>) -> Result<TaskSpec, Error> {
+    pub fn expand(&mut self, written: Map<String, Value>) -> Result<TaskSpec, Error> {
         let mut task = Map::new();
         for (name, value) in written {
             let (field, value) =
@@ -71,8 +71,11 @@ impl TaskReader {
                 ("needs", json!({ "memory_bytes": text(&value).parse::<ByteSize>().map_err(Error::custom)?.0 }))
             }
             "gpus" => ("needs", json!({ "gpus": value })),
-            "need" => ("needs", json!({ "custom": value })),
-            "label" => ("labels", value),
+            "need" => {
+                ("needs", json!({ "custom": pairs(value, |number| number.parse::<u64>().ok().map(Value::from))? }))
+            }
+            "label" | "labels" => ("labels", pairs(value, |text| Some(text.into()))?),
+            "env" => (name, pairs(value, |text| Some(text.into()))?),
             "cwd" => ("directory", value),
             "image" => ("container", json!({ "image": value })),
             "array" => ("items", parsed(value, Items::from_str)?),
@@ -113,6 +116,27 @@ fn each<T: Serialize, E: Display>(value: Value, parse: impl Fn(&str) -> Result<T
     values.into_iter().map(|value| parsed(value, &parse)).collect()
 }
 
+/// Reads an object, a text `NAME=VALUE`, or a list of these. An error quotes no value, which may be a secret.
+fn pairs(value: Value, parse: impl Fn(&str) -> Option<Value>) -> Result<Value, Error> {
+    let mut written = Map::new();
+    let values = if let Value::Array(values) = value { values } else { vec![value] };
+    for value in values {
+        if let Value::Object(object) = value {
+            written.extend(object);
+            continue;
+        }
+        let pair = value.as_str().and_then(|text| text.split_once('=')).filter(|(name, _)| !name.is_empty());
+        let (name, value) = pair.ok_or_else(|| Error::custom("write NAME=VALUE, or an object"))?;
+        written.insert(name.to_owned(), value.into());
+    }
+    for (name, value) in &mut written {
+        let is_simple = value.is_string() || value.is_number() || value.is_boolean();
+        let parsed = parse(&text(value)).filter(|_| is_simple);
+        *value = parsed.ok_or_else(|| Error::custom(format!("the value of `{name}` has the wrong type")))?;
+    }
+    Ok(written.into())
+}
+
 /// A number counts seconds.
 fn duration(value: &Value) -> Result<Duration, Error> {
     let duration = match value.as_f64() {
@@ -139,9 +163,11 @@ mod tests {
         let short = json!({
             "command": ["a"], "cpus": 0.5, "memory": "2GiB", "needs": { "gpus": 1 }, "cwd": "/d", "timeout": "2m", "keep": 1.5,
             "retry": [3, "exit:75=5"], "after": 5, "input": "s3://b/x:y", "limit": "db=2", "array": "1-3",
+            "label": ["a=b"], "need": "x=1", "env": [{ "SEED": 1 }, "A=b=c"],
         });
         let long = json!({
-            "command": ["a"], "needs": { "cpu_milli": 500, "memory_bytes": 2_u64 << 30, "gpus": 1 }, "directory": "/d",
+            "command": ["a"], "needs": { "cpu_milli": 500, "memory_bytes": 2_u64 << 30, "gpus": 1, "custom": { "x": 1 } },
+            "directory": "/d", "labels": { "a": "b" }, "env": { "SEED": "1", "A": "b=c" },
             "timeout_ms": 120_000, "keep_ms": 1500, "retry": [{ "on": "any", "times": 3 }, { "on": "exit:75", "times": 5 }],
             "after": ["5"], "inputs": [{ "url": "s3://b/x", "path": "y" }], "limit": { "name": "db", "running_max": 2 },
             "items": { "first": 1, "last": 3 },
@@ -154,6 +180,7 @@ mod tests {
     fn mistakes_name_their_field() {
         for (task, expected) in [
             (json!({ "timeout": "soon" }), "`timeout`: write a number of seconds"),
+            (json!({ "env": ["HOME"] }), "`env`: write NAME=VALUE"),
             (json!({ "cwd": "/a", "directory": "/b" }), "`directory` sets `directory` a second time"),
             (json!({ "cpus": 1, "memroy": 2 }), "unknown field `memroy`"),
         ] {

@@ -53,6 +53,15 @@ impl Bench {
 }
 
 #[tokio::test]
+async fn a_worker_without_the_current_protocol_is_refused() {
+    let bench = Bench::new();
+    let (status, text) = bench.ask("POST", "/api/v1/workers", &json!({ "name": "old", "total": {} })).await;
+    assert!(status == StatusCode::UNPROCESSABLE_ENTITY && text.contains("upgrade Muster"), "{text}");
+    let (status, _) = bench.ask("POST", "/api/v1/workers", &json!(t::Attach::default())).await;
+    assert_eq!(status, StatusCode::CREATED);
+}
+
+#[tokio::test]
 async fn tasks_come_as_lines_and_once_for_a_key() {
     let bench = Bench::new();
     let submit = |body: &'static str| {

@@ -19,6 +19,12 @@ pub(super) async fn attach(
     Extension(caller): Extension<Caller>,
     Json(mut hello): Json<Attach>,
 ) -> Result<(StatusCode, Json<Attached>), Problem> {
+    if hello.is_outdated() {
+        let message =
+            "this worker is older than its controller, and would misread tasks; upgrade Muster on its machine";
+        let hint = "`muster upgrade` does that for the nodes of a cluster";
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "worker_outdated", message, hint));
+    }
     hello.by = caller.name;
     Ok((StatusCode::CREATED, Json(queue.attach(&hello).await?)))
 }

@@ -118,7 +118,7 @@ pub(super) fn submit_and_wait(client: &mut Client, task: &Value) -> Result<Durat
 pub(super) fn no_ops(socket: &Path, count: u32) -> Result<Duration> {
     let (mut sender, mut worker) = (Client::connect(socket)?, Client::connect(socket)?);
     let hold = json!({ "cpu_milli": 1_000_000_000u64, "memory_bytes": 0, "gpus": 0 });
-    let hello = json!({ "name": "no-op", "total": hold });
+    let hello = json!({ "protocol": 1, "name": "no-op", "total": hold });
     let path = format!("/api/v1/workers/{}/exchange", worker.post("/api/v1/workers", &hello)?["worker"]);
     let start = Instant::now();
     let sending = std::thread::spawn(move || -> Result<()> {
