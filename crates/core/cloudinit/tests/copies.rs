@@ -67,6 +67,26 @@ fn settings_follow_the_packages_without_changing_a_hash() {
 }
 
 #[test]
+fn settings_follow_the_repositories_of_recipes_unless_an_earlier_step_may_need_them() {
+    let repository = "{kind: repositories, name: v, source: 'http://vendor main', key: key, packages: store-17}";
+    let order = |earlier: &str, rest: &str| {
+        let files = format!("write_files: [{{path: /etc/store/a}}, {{path: /etc/other}}]\n{rest}");
+        let steps = read(&format!("{earlier}{repository}"), &files).steps;
+        steps.iter().map(|step| step.file().map_or(step.id.as_str(), String::as_str)).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(order("", "packages: [app]"), "packages repositories[v] /etc/store/a /etc/other");
+    assert_eq!(order("", "runcmd: [date]"), "/etc/other runcmd[0] repositories[v] /etc/store/a");
+    assert_eq!(
+        order("", "packages: [store]\nruncmd: [date]"),
+        "packages /etc/store/a /etc/other runcmd[0] repositories[v]"
+    );
+    assert_eq!(
+        order("{kind: units, name: a.service, files: [/etc/store]}, ", ""),
+        "/etc/store/a /etc/other units[a.service] repositories[v]"
+    );
+}
+
+#[test]
 fn what_a_copy_cannot_do_is_refused() {
     let file = |path: &str| format!("{{kind: copies, name: {path}, sha256: '{}', size: 0}}", Content::of(b"").hash);
     for (steps, rest, message) in [

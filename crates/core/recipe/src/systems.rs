@@ -50,6 +50,10 @@ impl System {
         is_known.then(|| Self { id: id.to_owned(), version: version.to_owned() })
     }
 
+    pub fn uses_apt(&self) -> bool {
+        matches!(self.origin(), Some((Distribution::Debian | Distribution::Ubuntu, _)))
+    }
+
     /// Its distribution, or the one that it follows, with a number that is higher for later releases. For Debian and Ubuntu, that is
     /// the year, so that they can be compared. A system without a version counts as the latest.
     fn origin(&self) -> Option<(Distribution, u32)> {

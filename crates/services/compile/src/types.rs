@@ -84,7 +84,7 @@ pub struct RecipeSettings {
     pub has_rules: bool,
     /// The names of its recipes that have a `survey`.
     pub surveys: BTreeSet<String>,
-    /// Whether a template may ask for the system of a node.
+    /// Whether a template, or the check of a file for cron, may ask for the system of a node.
     pub uses_facts: bool,
     pub has_join_hook: bool,
     pub has_cluster_health: bool,

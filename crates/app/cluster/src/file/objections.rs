@@ -16,7 +16,7 @@ pub async fn check(compiled: &Compiled, context: &Context) -> Result<(), Failure
         return Ok(());
     }
     let record = record_of(compiled, context).await?;
-    refuse(compiled, find(compiled, record.as_ref(), context))
+    refuse(compiled, compiled.objections(|| applied(record.as_ref(), context)))
 }
 
 /// A cluster that does not exist has no access to end, and is refused before it gets keys.
@@ -24,13 +24,13 @@ pub(crate) async fn check_if_new(compiled: &Compiled, context: &Context) -> Resu
     if record_of(compiled, context).await?.is_some() {
         return Ok(());
     }
-    refuse(compiled, find(compiled, None, context))
+    refuse(compiled, compiled.objections(|| None))
 }
 
 /// A plan that ends access is not refused, but limited to that.
 pub(crate) async fn check_plan(compiled: &Compiled, prepared: &mut Prepared, context: &Context) -> Result<(), Failure> {
     let record = record_of(compiled, context).await?;
-    let found = find(compiled, record.as_ref(), context);
+    let found = compiled.objections_on(prepared.systems(), || applied(record.as_ref(), context));
     if found.is_empty() || !prepared.limit_to_revocations("the file has mistakes") {
         return refuse(compiled, found);
     }
@@ -39,9 +39,8 @@ pub(crate) async fn check_plan(compiled: &Compiled, prepared: &mut Prepared, con
     Ok(())
 }
 
-fn find(compiled: &Compiled, record: Option<&ClusterRecord>, context: &Context) -> Vec<Diagnostic> {
-    let applied = || saved_files::compile(record?, context).ok().filter(|applied| applied.version.is_some());
-    compiled.objections(applied)
+fn applied(record: Option<&ClusterRecord>, context: &Context) -> Option<Compiled> {
+    saved_files::compile(record?, context).ok().filter(|applied| applied.version.is_some())
 }
 
 fn refuse(compiled: &Compiled, diagnostics: Vec<Diagnostic>) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use crate::access::lists_rights;
 use crate::draft::Draft;
 use crate::kinds::file::FileStep;
 use crate::kinds::{Position, StepKind};
-use crate::{Folder, Link, Mount, Step, User};
+use crate::{Folder, Link, Mount, Purpose, Step, User};
 
 /// Mounts, new accounts or package managers read the files whose paths begin with one of these.
 const READ_EARLY: [&str; 22] = [
@@ -138,26 +138,22 @@ pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, mut list: Vec
 /// The files in `/etc` that move behind the packages, since a package does not set itself up if it finds settings in its place.
 /// They move when the steps have their hashes: the hash of a unit or reload depends on the order of its files, and nodes store it.
 pub(crate) struct Settings {
-    /// For each step up to the last one that installs packages, whether it moves.
-    moves: Vec<bool>,
+    /// For each step, the position of the step behind which it moves, or else its own.
+    positions: Vec<usize>,
 }
 
 impl Settings {
     pub(crate) fn among(drafts: &[Draft]) -> Self {
-        let installs = |draft: &Draft| match &draft.kind {
-            StepKind::Repository(repository) => repository.is_first,
-            kind => matches!(kind, StepKind::Packages(_) | StepKind::PackageFile(_)),
-        };
-        let early = &drafts[..drafts.iter().rposition(installs).map_or(0, |last| last + 1)];
-        let undeferred = early.iter().filter(|draft| draft.is_deferred == Some(false));
+        let last = last_early_installation(drafts);
+        let installations = installations_by_name(drafts);
+        let undeferred = drafts.iter().filter(|draft| draft.is_deferred == Some(false));
         let undeferred: BTreeSet<&String> = undeferred.filter_map(|draft| draft.kind.place()).collect();
-        let mounts: Vec<&Mount> = early
+        let mounts: Vec<&Mount> = drafts
             .iter()
             .filter_map(|draft| if let StepKind::Mount(mount) = &draft.kind { Some(mount) } else { None })
             .collect();
 
-        let moves = |draft: &Draft| {
-            let Some(path) = draft.kind.place() else { return false };
+        let may_move = |path: &&String| {
             let folder = format!("{path}/");
             let is_needed = |start: &&str| folder.starts_with(start) || start.starts_with(&folder);
             path.starts_with("/etc/")
@@ -167,15 +163,71 @@ impl Settings {
                 // Access must end even if the packages fail.
                 && !lists_rights(path)
         };
-        Self { moves: early.iter().map(moves).collect() }
+        let position = |(at, draft): (usize, &Draft)| {
+            let Some(path) = draft.kind.place().filter(may_move) else { return at };
+            let own_package = installations.get(software_name(path)).copied().unwrap_or_default();
+            at.max(last).max(own_package)
+        };
+        Self { positions: drafts.iter().enumerate().map(position).collect() }
     }
 
-    pub(crate) fn move_behind_packages(self, mut steps: Vec<Step>) -> Vec<Step> {
-        let later = steps.split_off(self.moves.len());
-        let mut early: Vec<(bool, Step)> = self.moves.into_iter().zip(steps).collect();
-        early.sort_by_key(|(moves, _)| *moves);
-        early.into_iter().map(|(_, step)| step).chain(later).collect()
+    pub(crate) fn move_behind_packages(self, steps: Vec<Step>) -> Vec<Step> {
+        let mut placed: Vec<_> = self.positions.into_iter().enumerate().zip(steps).collect();
+        placed.sort_by_key(|((at, position), _)| (*position, at != position));
+        placed.into_iter().map(|(_, step)| step).collect()
     }
+}
+
+/// The position of the last installation before the first step that may need the files: the packages, or a recipe's repository.
+fn last_early_installation(drafts: &[Draft]) -> usize {
+    let is_early = |draft: &Draft| match &draft.kind {
+        StepKind::Repository(repository) => repository.is_first,
+        kind => matches!(kind, StepKind::Packages(_) | StepKind::PackageFile(_)),
+    };
+    let mut last = drafts.iter().rposition(is_early).unwrap_or_default();
+    for (at, draft) in drafts.iter().enumerate().skip(last + 1) {
+        match &draft.kind {
+            StepKind::Repository(repository) if repository.packages.trim().is_empty() => {}
+            StepKind::Repository(_) => last = at,
+            StepKind::Lines(_) | StepKind::Attributes(_) => break,
+            kind if kind.declared().purpose() >= Purpose::Command => break,
+            _ => {}
+        }
+    }
+    last
+}
+
+/// The step that first installs a package of each name, unless an earlier step uses the files or the unit of that name. Only these
+/// files wait for a repository that follows commands or units.
+fn installations_by_name(drafts: &[Draft]) -> BTreeMap<String, usize> {
+    let mut installations = BTreeMap::new();
+    let mut used = BTreeSet::new();
+    for (at, draft) in drafts.iter().enumerate() {
+        let mut uses = draft.kind.watcher().map(|watcher| watcher.files).unwrap_or_default();
+        let mut packages = Vec::new();
+        match &draft.kind {
+            StepKind::Packages(list) => packages.extend(list.packages.iter().map(|package| package.name.as_str())),
+            StepKind::Repository(repository) => packages.extend(repository.packages.split_whitespace()),
+            StepKind::Lines(lines) => uses.push(lines.path.clone()),
+            StepKind::Attributes(attributes) => uses.push(attributes.path.clone()),
+            StepKind::Unit(unit) => uses.push(unit.name.clone()),
+            _ => {}
+        }
+        if uses.iter().any(|path| Path::new("/etc/default").starts_with(path)) {
+            break;
+        }
+        used.extend(uses.iter().map(|text| software_name(text).to_owned()));
+        for name in packages.into_iter().map(software_name).filter(|name| !name.is_empty() && !used.contains(*name)) {
+            installations.entry(name.to_owned()).or_insert(at);
+        }
+    }
+    installations
+}
+
+/// The first word of a package, a unit, or a path in `/etc`: `postgresql` for `postgresql-17` and `/etc/postgresql/17`.
+fn software_name(text: &str) -> &str {
+    let rest = ["/etc/default/", "/etc/"].iter().find_map(|folder| text.strip_prefix(folder)).unwrap_or(text);
+    rest.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default()
 }
 
 fn is_read_by(mount: &Mount, path: &str) -> bool {

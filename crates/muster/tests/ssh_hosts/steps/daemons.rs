@@ -12,6 +12,16 @@ deb-systemd-helper enable store.service; systemctl daemon-reload; deb-systemd-in
 const STORE: &str = "[Service]\nExecStartPre=sh -c 'cat /etc/store/store.conf >>/var/lib/store/starts'\n\
                      ExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n";
 
+/// A daemon that notes its settings at each start.
+fn add_daemon(lab: &Lab, name: &str) {
+    let unit =
+        UNIT.replace("ExecStart", &format!("ExecStartPre=sh -c 'cat /etc/{name}.conf >>/srv/{name}'\nExecStart"));
+    let paths = [format!("/lib/systemd/system/{name}.service"), format!("/etc/{name}.conf")];
+    let files = [(paths[0].as_str(), unit.as_str()), (paths[1].as_str(), "old\n")];
+    let script = format!("systemctl daemon-reload; systemctl start {name}");
+    lab.hosts.repository().add(name, &Package { files: &files, script: &script, ..Package::default() });
+}
+
 #[test]
 fn a_package_sets_itself_up_and_its_daemon_never_has_its_settings() {
     let lab = Lab::used(1);
@@ -41,6 +51,26 @@ fn a_package_sets_itself_up_and_its_daemon_never_has_its_settings() {
     lab.muster("up --yes").success();
     assert_eq!(lab.ask("cat /var/lib/store/starts; ls /usr/sbin/policy-rc.d /var/lib/muster/apply/daemons"), "ours");
     assert_eq!(lab.ask("cat /etc/library.conf; echo; dpkg-query -W spare tool"), "own spare 1 tool 2");
+
+    // The first package ignores a missing daemon, and the second one fails.
+    for (name, daemon, end) in [("worker", "queue", "; true"), ("shop", "ledger", "")] {
+        add_daemon(&lab, daemon);
+        let (fields, script) =
+            (format!("Depends: {daemon}\n"), format!("systemctl is-active {daemon} >/srv/{name}{end}"));
+        repository.add(name, &Package { fields: &fields, script: &script, ..Package::default() });
+    }
+    add_daemon(&lab, "relay");
+    lab.up_with(
+        "packages: [store, worker, shop, relay, { name: library, absent: true }], \
+         cloud_init: { ssh_pwauth: false, runcmd: [systemctl is-active store] }, \
+         files: { /etc/ledger.conf: \"ours\\n\", /etc/relay.conf: { lines: [new] }, /etc/store/store.conf: \"ours\\n\" }",
+    )
+    .success();
+    assert_eq!(
+        lab.ask("cd /srv; cat worker shop ledger relay; ls /var/lib/muster/apply/daemons"),
+        "active active ours old old new"
+    );
+    assert_says(&lab.up_with("files: { /etc/cron.d/a.job: \"@daily root date\\n\" }"), &["no dot"]);
 
     lab.muster("down --yes").success();
     assert_eq!(lab.ask("cat /etc/store/store.conf"), "default");
@@ -79,6 +109,13 @@ fn units_do_their_work_start_at_boot_and_end_with_their_entries() {
     assert_says(&up("", "/srv/switch: x"), &["the host had it before the cluster"]);
     assert_eq!(lab.ask("pg_isready --quiet && cat /srv/runs"), "ran");
     let states = || lab.ask("systemctl is-active skipped linked own; systemctl is-enabled linked own");
+    assert_eq!(states(), "active inactive inactive linked disabled");
+
+    // The condition of a unit that has run is unmet at one start.
+    lab.ask("mv /srv/switch /srv/away; systemctl restart skipped; mv /srv/away /srv/switch");
+    assert_says(&lab.muster("status"), &["skipped.service is inactive"]);
+    assert_says(&lab.muster("drift"), &["skipped.service"]);
+    lab.muster("up --yes").success();
     assert_eq!(states(), "active inactive inactive linked disabled");
 
     lab.muster("down --yes").success();

@@ -2,17 +2,20 @@
 //! configured but have stopped. Also waits for systemd to start the node.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::StepOutcome;
-use muster_cloudinit::{Execution, Purpose, Step, StepKind, UnitState};
+use muster_cloudinit::{Execution, Purpose, Step, StepKind};
 
+use super::Applier;
 use super::limit::format_duration;
-use super::steps::kinds::software::packages::daemons;
+use super::removal::List;
+use super::steps::StepError;
+use super::steps::kinds::software::packages::daemons::{self, DueSettings};
+use super::steps::kinds::unit::conditions;
 use super::steps::services::{self, is_starting};
-use super::steps::systemd::{self, Rest};
-use super::steps::{StepError, undo};
 use crate::apply::step_runner::{Mode, Worker};
 use crate::apply::subprocess::StepLog;
 
@@ -29,39 +32,90 @@ enum Waited {
     GivenUp,
 }
 
+impl Applier {
+    /// The ids, of a declared unit and its parts, that systemd may skip for their conditions.
+    pub(crate) fn resting_units(&self, unit: &str) -> BTreeSet<String> {
+        conditions::resting(&self.shared.machine, unit)
+    }
+}
+
 impl Worker {
-    /// The position of the first step that may need the daemons of packages.
-    pub(super) fn first_user_of_daemons(&self) -> usize {
-        let steps = &self.document.steps;
-        let user = steps.iter().position(|step| matches!(step.purpose(), Purpose::Command | Purpose::Service));
-        user.unwrap_or(steps.len())
+    /// The position of the first step from this one on that may need the daemons of packages.
+    fn next_user_of_daemons(&self, from: usize) -> usize {
+        from + self.document.steps[from..].iter().take_while(|step| !uses_daemons(step)).count()
     }
 
-    /// Whether a step from this position up to that one has yet to write something in `/etc`.
-    fn awaits_settings(&self, after: usize) -> bool {
-        let is_due_setting = |step: &Step| {
-            !installs(step)
-                && step.effects().iter().filter_map(|effect| effect.item.path()).any(|path| path.starts_with("/etc/"))
-                && self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_none())
-        };
-        self.document.steps[..self.first_user_of_daemons()].iter().skip(after).any(is_due_setting)
+    /// The paths in `/etc` that these steps have yet to write, in their order.
+    fn due_settings(&self, range: Range<usize>) -> Vec<String> {
+        let mut paths = Vec::new();
+        for step in self.document.steps[range].iter().filter(|step| !installs(step) && !uses_daemons(step)) {
+            if self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_none()) {
+                paths.extend(step.effects().iter().filter_map(|effect| effect.item.path()).map(str::to_owned));
+            }
+        }
+        paths.retain(|path| path.starts_with("/etc/"));
+        paths
     }
 
     /// Runs before each step that is not skipped.
     pub(super) fn hold_new_daemons(&self, index: usize) -> Result<(), StepError> {
-        if installs(&self.document.steps[index]) && self.awaits_settings(index) {
-            daemons::hold(&self.shared.machine, &self.document.steps)?;
+        let steps = &self.document.steps;
+        if !installs(&steps[index]) {
+            return Ok(());
         }
-        Ok(())
+        let user = self.next_user_of_daemons(index);
+        let early = self.due_settings(index..user);
+        let mut paths = BTreeSet::from_iter(self.due_settings(user..steps.len()));
+        let last_early = early.iter().rfind(|path| !paths.contains(*path)).cloned();
+        paths.extend(early);
+        if paths.is_empty() {
+            return Ok(());
+        }
+        daemons::hold(&self.shared.machine, steps, &DueSettings { paths, last_early })
     }
 
-    /// Also starts those of an earlier run that was killed, has failed, or was only a stage. A revert leaves them to the next run.
-    pub(super) async fn start_new_daemons(&self) {
-        let machine = &self.shared.machine;
-        if !daemons::is_holding(machine) || self.mode == Mode::Boot || self.run.is_return || self.awaits_settings(0) {
-            return;
+    /// Runs before each step, and after the last one. Also starts the daemons of an earlier run that was killed, has failed, or
+    /// was only a stage. A revert leaves them to the next run.
+    pub(super) async fn start_new_daemons(&self, next: usize) {
+        let steps = &self.document.steps;
+        let follows_user = steps[..next].last().is_some_and(uses_daemons);
+        let are_needed = steps.get(next).is_none_or(|step| uses_daemons(step) && !follows_user);
+        if are_needed
+            && self.mode != Mode::Boot
+            && !self.run.is_return
+            && daemons::is_holding(&self.shared.machine)
+            && self.due_settings(0..next).is_empty()
+        {
+            self.release_daemons(next).await;
         }
-        match daemons::start(machine).await {
+    }
+
+    /// A package may have failed because it needs a held daemon. Writes the settings of the held daemons, and starts them.
+    /// Returns whether another attempt at the step may help.
+    pub(super) async fn start_daemons_for(&self, failed: usize) -> bool {
+        let steps = &self.document.steps;
+        let awaited = daemons::awaited_by_held(&self.shared.machine).unwrap_or_default();
+        if !installs(&steps[failed]) || awaited.is_empty() {
+            return false;
+        }
+        // A stage leaves out the files that no validator has seen yet.
+        let Ok(left_out) = List::read(&self.shared.folder).map(List::into_held_steps) else { return false };
+        for (index, step) in steps.iter().enumerate().take(self.next_user_of_daemons(failed)).skip(failed) {
+            if matches!(step.purpose(), Purpose::File | Purpose::Folder)
+                && !left_out.contains(step.id.as_str())
+                && self.due_settings(index..index + 1).iter().any(|path| awaited.contains(path))
+            {
+                self.try_early(index).await;
+            }
+        }
+        self.run.warn(format!("{}: trying again with the daemons of the new packages running", steps[failed].id));
+        self.release_daemons(failed).await;
+        true
+    }
+
+    async fn release_daemons(&self, next: usize) {
+        let due = BTreeSet::from_iter(self.due_settings(next..self.document.steps.len()));
+        match daemons::start(&self.shared.machine, &due).await {
             Ok(failed) => {
                 for unit in failed {
                     self.run.warn(format!("{unit} of a new package does not start; see `journalctl -u {unit}`"));
@@ -71,21 +125,15 @@ impl Worker {
         }
     }
 
-    /// systemd tests the conditions of a unit only when it is started, and the steps may have fulfilled them.
+    /// The steps may have fulfilled the conditions of units that systemd has skipped.
     pub(super) async fn retry_conditions(&self) {
-        if self.run.changed() == 0 {
-            return;
-        }
-        let machine = systemd::with_current_units(&self.shared.machine, &self.document.steps);
+        let machine = &self.shared.machine;
+        let has_changed = self.run.changed() > 0;
         for step in &self.document.steps {
-            if let StepKind::Unit(unit) = &step.kind
-                && unit.state == UnitState::Running
-                && !unit.is_template()
-                && systemd::status(&machine, &unit.name)
-                    .is_ok_and(|found| found.live.rest == Some(Rest::UnmetCondition))
-            {
-                // Its health check reports a failure.
-                undo::systemctl(&machine, &["start", "--", &unit.name]).await;
+            let StepKind::Unit(unit) = &step.kind else { continue };
+            let retried = if has_changed { conditions::retry(machine, unit).await } else { Ok(()) };
+            if let Err(error) = retried.and_then(|()| conditions::note_late_start(machine, unit)) {
+                self.run.warn(format!("{}: {}", step.id, error.one_line()));
             }
         }
     }
@@ -179,6 +227,10 @@ impl Worker {
             tracing::warn!(%error, "cannot store the list of running services");
         }
     }
+}
+
+fn uses_daemons(step: &Step) -> bool {
+    matches!(step.purpose(), Purpose::Command | Purpose::Service)
 }
 
 fn installs(step: &Step) -> bool {

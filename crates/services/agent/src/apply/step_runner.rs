@@ -244,7 +244,6 @@ impl Worker {
         let files_end = self.document.steps.iter().rposition(writes_files).unwrap_or(0);
         let after_files =
             (files_end..self.document.steps.len()).find(|at| self.document.steps[*at].purpose() >= Purpose::Command);
-        let daemons_start = self.first_user_of_daemons();
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
@@ -255,10 +254,9 @@ impl Worker {
             if after_files == Some(index) && held.is_empty() {
                 self.reload_for_removals(Attempt::First).await?;
             }
-            if index == daemons_start {
-                self.start_new_daemons().await;
-            }
-            if held.contains(self.document.steps[index].id.as_str()) || gate.early_mounts.contains(&index) {
+            self.start_new_daemons(index).await;
+            let has_run_early = gate.early_mounts.contains(&index) || self.run.was_done(index);
+            if held.contains(self.document.steps[index].id.as_str()) || has_run_early {
                 index += 1;
                 continue;
             }
@@ -274,7 +272,7 @@ impl Worker {
             self.shared.certificates.assign_owners();
         }
         Box::pin(self.pass_gate(&mut gate, index)).await?;
-        self.start_new_daemons().await;
+        self.start_new_daemons(index).await;
         if held.is_empty() { self.record_data().await } else { Err(Stop) }
     }
 
@@ -333,10 +331,13 @@ impl Worker {
         if matches!(step.purpose(), Purpose::Software | Purpose::Service) && !tests_itself {
             self.commands_ran = true;
         }
-        let result = match self.mark_reloads(index).map_err(StepError::Journal).and(self.hold_new_daemons(index)) {
+        let mut result = match self.mark_reloads(index).map_err(StepError::Journal).and(self.hold_new_daemons(index)) {
             Ok(()) => self.apply(index, memo, interrupted, left_over).await,
             Err(error) => Err(error),
         };
+        if matches!(result, Err(StepError::Exit { .. })) && Box::pin(self.start_daemons_for(index)).await {
+            result = self.apply(index, StepDetails::default(), false, false).await;
+        }
         let duration_ms = milliseconds(begun.elapsed());
         let result = match result {
             Ok(applied) if matches!(self.document.steps[index].kind, StepKind::Packages(_)) => {
@@ -365,6 +366,24 @@ impl Worker {
             self.run.warn(format!("{id}: {warning}"));
         }
         self.done(index, duration_ms, applied.changed, None, applied.memo)
+    }
+
+    /// Runs a step before its turn. If that fails, the step runs again in its place.
+    pub(super) async fn try_early(&self, index: usize) {
+        let (step, begun) = (&self.document.steps[index], Instant::now());
+        let memo = self.shared.facts(|facts| facts.done.get(step.id.as_str()).map(|done| done.memo.clone()));
+        steps::look_up_accounts(&self.shared.machine, step).await;
+        if self.run.spared.contains(&step.id) || self.mark_reloads(index).is_err() {
+            return;
+        }
+        let result = self.apply(index, memo.unwrap_or_default(), false, false).await;
+        let duration_ms = milliseconds(begun.elapsed());
+        if let Ok(applied) = result {
+            applied.warnings.into_iter().for_each(|warning| self.run.warn(format!("{}: {warning}", step.id)));
+            self.done(index, duration_ms, applied.changed, None, applied.memo).ok();
+        } else {
+            self.run.ended(index, StepOutcome::Pending, duration_ms, None);
+        }
     }
 
     /// Whether a failed mount may need a program that the document installs later, such as `nfs-common` or `cifs-utils`.

@@ -1,5 +1,6 @@
 //! Makes a single attempt at a health check.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::process::{Command, Stdio};
@@ -22,6 +23,19 @@ const COMMAND_LONGEST: Duration = Duration::from_secs(30);
 /// Exit code of `getent` for an unknown name.
 const NAME_NOT_FOUND: i32 = 2;
 
+/// What the checks know about their node.
+pub(crate) struct Target {
+    pub(super) address: IpAddr,
+    /// The units that systemd may skip for their conditions.
+    pub(super) resting_units: BTreeSet<String>,
+}
+
+impl From<IpAddr> for Target {
+    fn from(address: IpAddr) -> Self {
+        Self { address, resting_units: BTreeSet::new() }
+    }
+}
+
 /// Why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum Miss {
@@ -39,7 +53,8 @@ pub(super) fn longest(kind: &CheckKind) -> Duration {
     }
 }
 
-pub(crate) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Miss> {
+pub(crate) async fn attempt(kind: &CheckKind, target: &Target) -> Result<(), Miss> {
+    let address = target.address;
     match kind {
         CheckKind::Ping | CheckKind::Agent => Ok(()),
         CheckKind::Port { port } => match TcpStream::connect(SocketAddr::new(address, *port)).await {
@@ -48,16 +63,17 @@ pub(crate) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Mis
         },
         CheckKind::Url { url } => ask(url).await,
         CheckKind::Command { command } => execute(command).await,
-        CheckKind::Unit { name } => check_unit(name).await,
+        CheckKind::Unit { name } => check_unit(name, &target.resting_units).await,
         CheckKind::Mysql(login) => log_in(login, address).await,
     }
 }
 
 /// Fails with the state of the unit or of its part, and the last lines of that log.
-async fn check_unit(name: &str) -> Result<(), Miss> {
-    let Some(unit) = super::units::fault(name).await.map_err(Miss::NotYet)? else { return Ok(()) };
+async fn check_unit(name: &str, resting: &BTreeSet<String>) -> Result<(), Miss> {
+    let Some(unit) = super::units::fault(name, resting).await.map_err(Miss::NotYet)? else { return Ok(()) };
     let words = ["journalctl", "--quiet", "--output=cat", "--lines=2", &format!("_SYSTEMD_UNIT={}", unit.id)];
     let log = run(&words.map(str::to_owned)).await.map(|log| log.text()).unwrap_or_default();
+    let log = if unit.is_skipped() { "a condition was not met at its last start".to_owned() } else { log };
     let separator = if log.trim().is_empty() { "" } else { ": " };
     Err(Miss::NotYet(one_line(&format!("{} is {}{separator}{log}", unit.id, unit.activity))))
 }

@@ -9,7 +9,6 @@ mod units;
 mod tests;
 
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use muster_stdx::{Backoff, OnError, Supervisor};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-use attempt::Miss;
+use attempt::{Miss, Target};
 use last_results::Outcomes;
 
 use last_results::LastHealth;
@@ -51,7 +50,7 @@ const PAUSE_STABLE: Duration = Duration::from_millis(250);
 /// the proof. The results are kept in `last`.
 fn run(
     checks: Vec<Check>,
-    address: IpAddr,
+    target: Target,
     supervisor: &Supervisor,
     last: &Arc<LastHealth>,
 ) -> mpsc::Receiver<CheckEvent> {
@@ -59,7 +58,7 @@ fn run(
     let last = Arc::clone(last);
     supervisor.spawn("checks", OnError::Log, async move {
         let outcomes = Outcomes::new(checks.iter().map(|check| check_text::describe(&check.kind)).collect());
-        watch(&checks, address, &events, &outcomes, &last).await;
+        watch(&checks, &target, &events, &outcomes, &last).await;
         outcomes.keep(&last);
         Ok::<(), Infallible>(())
     });
@@ -68,20 +67,19 @@ fn run(
 
 async fn watch(
     checks: &[Check],
-    address: IpAddr,
+    target: &Target,
     events: &mpsc::Sender<CheckEvent>,
     outcomes: &Outcomes,
     last: &LastHealth,
 ) {
     let attempts = Semaphore::new(ATTEMPTS_MAX);
-    let working = units::working(checks).await;
+    let working = units::working(checks, &target.resting_units).await;
     let mut running: FuturesUnordered<_> = checks
         .iter()
         .enumerate()
         .map(|(index, check)| {
             let has_just_passed = matches!(&check.kind, CheckKind::Unit { name } if working.contains(&name.as_str()));
-            Watched { index, check, address, events, outcomes, last, attempts: &attempts }
-                .until_decided(has_just_passed)
+            Watched { index, check, target, events, outcomes, last, attempts: &attempts }.until_decided(has_just_passed)
         })
         .collect();
     let decided = async {
@@ -101,7 +99,7 @@ async fn watch(
 struct Watched<'a> {
     index: usize,
     check: &'a Check,
-    address: IpAddr,
+    target: &'a Target,
     events: &'a mpsc::Sender<CheckEvent>,
     outcomes: &'a Outcomes,
     last: &'a LastHealth,
@@ -167,7 +165,7 @@ impl Watched<'_> {
         let left = until.saturating_duration_since(Instant::now());
         let longest = attempt::longest(&self.check.kind);
         let limit = left.clamp(ATTEMPT_SHORTEST, longest);
-        let reason = match timeout(limit, Box::pin(attempt::attempt(&self.check.kind, self.address))).await {
+        let reason = match timeout(limit, Box::pin(attempt::attempt(&self.check.kind, self.target))).await {
             Ok(Err(Miss::NotYet(reason))) => reason,
             Ok(result) => return result,
             Err(_) => match reported.filter(|_| limit < longest) {

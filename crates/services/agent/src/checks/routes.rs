@@ -10,6 +10,7 @@ use axum::response::Response;
 use muster_api::{Check, CheckKind, StatusReply};
 
 use super::LastHealth;
+use super::attempt::Target;
 use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
@@ -67,7 +68,11 @@ async fn run(
             check.kind = CheckKind::Agent;
         }
     }
+    let units =
+        checks.iter().filter_map(|check| if let CheckKind::Unit { name } = &check.kind { Some(name) } else { None });
+    let resting_units = units.flat_map(|name| state.applier.resting_units(name)).collect();
     // The address that the operator has reached belongs to this node, whatever host name the machine has.
-    let events = super::run(checks, caller.local.ip(), &node.supervisor, &state.last);
+    let target = Target { address: caller.local.ip(), resting_units };
+    let events = super::run(checks, target, &node.supervisor, &state.last);
     Ok(lines(events, node.limits.heartbeat))
 }

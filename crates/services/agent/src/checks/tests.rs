@@ -1,5 +1,6 @@
 //! Tests checks against real ports, servers and commands.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ fn words(words: &[&str]) -> CheckKind {
 
 fn start(checks: Vec<Check>) -> (mpsc::Receiver<CheckEvent>, Supervisor) {
     let supervisor = Supervisor::new();
-    (super::run(checks, HERE, &supervisor, &Arc::default()), supervisor)
+    (super::run(checks, HERE.into(), &supervisor, &Arc::default()), supervisor)
 }
 
 async fn next(events: &mut mpsc::Receiver<CheckEvent>) -> Option<Seen> {
@@ -336,7 +337,7 @@ async fn how_checks_went_last_is_remembered() {
         ("true", vec![], true),
         ("echo off; false", vec!["command echo off; false: off".to_owned()], true),
     ] {
-        let mut events = super::run(vec![check(words(&[line]), 3000)], HERE, &supervisor, &last);
+        let mut events = super::run(vec![check(words(&[line]), 3000)], HERE.into(), &supervisor, &last);
         while next(&mut events).await.is_some() {}
         let report = last.report().unwrap();
         assert_eq!((report.failing, report.has_passed), (failing, has_passed));
@@ -358,6 +359,8 @@ fn a_unit_may_rest_unless_it_has_failed_or_muster_holds_it_back() {
         ("ActiveState=inactive Type=oneshot RemainAfterExit=yes Result=success".to_owned(), false),
     ] {
         let block = format!("Id=a.service LoadState=loaded {properties}").replace(' ', "\n");
-        assert_eq!(crate::apply::steps::systemd::Status::parse_all(&block)[0].works(), works, "{properties}");
+        let status = crate::apply::steps::systemd::Status::parse_all(&block).remove(0);
+        assert_eq!(status.works(&BTreeSet::from([status.id.clone()])), works, "{properties}");
+        assert_eq!(status.works(&BTreeSet::new()), works && !properties.contains(skipped), "{properties}");
     }
 }

@@ -48,7 +48,8 @@ fn get(url: &str, limit_ms: u64) -> Result<(), String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let (kind, limit) = (CheckKind::Url { url: url.to_owned() }, Duration::from_millis(limit_ms));
-    let asking = Box::pin(attempt(&kind, IpAddr::from(Ipv4Addr::LOCALHOST)));
+    let target = IpAddr::from(Ipv4Addr::LOCALHOST).into();
+    let asking = Box::pin(attempt(&kind, &target));
     let result = runtime.block_on(async { tokio::time::timeout(limit, asking).await });
     muster_stdx::shut_down(runtime);
     let answer = result.map_err(|_| format!("no answer within {limit_ms} ms"))?;

@@ -369,7 +369,7 @@ impl GroupBuilder<'_, '_> {
         given.add_data_of_group(&roles);
         let changed = roles.iter().flat_map(|role| &role.files).filter(|file| file.changed_by_commands);
         given.for_owner.changed_by_commands.extend(changed.map(|file| file.path.value.clone()));
-        given.for_owner.uses_facts = ["facts.system", "facts.version", "facts.family"]
+        given.for_owner.uses_facts = ["facts.system", "facts.version", "facts.family", "/etc/cron"]
             .iter()
             .any(|name| self.sources.iter().any(|(_, text)| text.contains(name)));
 

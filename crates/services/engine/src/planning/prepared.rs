@@ -49,13 +49,17 @@ pub struct Prepared {
     pub(crate) survey_findings: Vec<(NodeName, Finding)>,
     pub(crate) warnings: Vec<String>,
     pub(crate) lasting_warnings: Vec<String>,
-    /// Of nodes that it changes, if their recipes list systems.
+    /// Of nodes that it changes, if their configuration may depend on the system.
     pub(crate) systems: BTreeMap<NodeName, System>,
     /// Generation of the lease under which the plan was made. While it is held, no other process changes the cluster.
     pub(crate) generation: Option<Generation>,
 }
 
 impl Prepared {
+    pub fn systems(&self) -> &BTreeMap<NodeName, System> {
+        &self.systems
+    }
+
     pub fn plan(&self) -> &Plan {
         &self.plan
     }

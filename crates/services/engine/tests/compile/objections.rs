@@ -109,6 +109,22 @@ fn values_that_cannot_be_meant_are_refused() {
 }
 
 #[test]
+fn only_nodes_with_apt_refuse_a_dot_in_the_name_of_a_cron_job() {
+    let folder = project();
+    let files = "files: { /etc/cron.d/a.job: \"@daily root date\\n\", /etc/cron.daily/a.sh: { link: /opt/a } }";
+    for (image, count) in [("ubuntu-24.04", 2), ("rocky-9", 0)] {
+        assert_eq!(compile(&folder, &format!("image: {image}, {files}")).objections(|| None).len(), count, "{image}");
+    }
+
+    let on_hosts = compile(&folder, &format!("hosts: [a], {files}"));
+    assert_eq!(on_hosts.objections(|| None), []);
+    for (system, count) in [("debian 12", 2), ("rocky 9.4", 0)] {
+        let known = (muster_types::NodeName::new("web-1").unwrap(), muster_recipe::System::of_fact(system).unwrap());
+        assert_eq!(on_hosts.objections_on(&[known].into(), || None).len(), count, "{system}");
+    }
+}
+
+#[test]
 fn values_that_can_be_meant_are_accepted() {
     let folder = project();
     for group in [

@@ -43,6 +43,7 @@ pub(crate) struct Live {
     /// The units for which it stands, such as the instances behind `postgresql.service`.
     pub(crate) parts: Vec<String>,
     pub(in crate::apply) rest: Option<Rest>,
+    pub(in crate::apply) is_oneshot: bool,
     /// Whether its program has ended at least once since the boot.
     pub(in crate::apply) has_run: bool,
     /// Whether another unit starts it.
@@ -53,7 +54,7 @@ pub(crate) struct Live {
     pub(in crate::apply) file: String,
 }
 
-/// Why it is no failure that a unit is not active.
+/// Why it may be no failure that a unit is not active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::apply) enum Rest {
     /// It ends when it has done its work, and its last run has not failed.
@@ -86,6 +87,7 @@ impl Live {
         Self {
             parts: value("ConsistsOf").split_whitespace().filter(is_part).map(str::to_owned).collect(),
             rest,
+            is_oneshot: value("Type") == "oneshot",
             has_run: time("ExecMainExitTimestampMonotonic").is_some(),
             is_pulled_in: ["WantedBy", "RequiredBy", "BoundBy", "TriggeredBy"].iter().any(|key| !value(key).is_empty()),
             changed_at: time("StateChangeTimestampMonotonic"),
@@ -105,9 +107,17 @@ impl Status {
         output.split("\n\n").map(Self::parse).filter(|status| !status.id.is_empty()).collect()
     }
 
-    /// Whether it runs, or rightly does not. This says nothing about its parts.
-    pub(crate) fn works(&self) -> bool {
-        matches!(self.activity.as_str(), "active" | "reloading" | "refreshing") || self.live.rest.is_some()
+    /// Whether it runs, or rightly does not. systemd may only skip the units in `resting`. This says nothing about its parts.
+    pub(crate) fn works(&self, resting: &BTreeSet<String>) -> bool {
+        match self.live.rest {
+            Some(Rest::Oneshot) => true,
+            Some(Rest::UnmetCondition) => resting.contains(&self.id),
+            None => matches!(self.activity.as_str(), "active" | "reloading" | "refreshing"),
+        }
+    }
+
+    pub(crate) fn is_skipped(&self) -> bool {
+        self.live.rest == Some(Rest::UnmetCondition)
     }
 
     pub(in crate::apply) fn is_active(&self) -> bool {
@@ -174,13 +184,21 @@ pub(in crate::apply) fn status(machine: &Machine, name: &str) -> Result<Status, 
     Ok(found)
 }
 
-/// The parts of a unit that should run, and do not.
-pub(in crate::apply) fn stopped_parts(machine: &Machine, status: &Status) -> Result<Vec<String>, StepError> {
+pub(in crate::apply) fn parts(machine: &Machine, status: &Status) -> Result<Vec<Status>, StepError> {
     if status.live.parts.is_empty() {
         return Ok(Vec::new());
     }
-    let parts = show(machine, &status.live.parts.iter().map(String::as_str).collect::<Vec<_>>())?;
-    Ok(parts.into_iter().filter(|part| !part.is_active() && !part.works()).map(|part| part.id).collect())
+    show(machine, &status.live.parts.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+/// The parts of a unit that should run, and do not.
+pub(in crate::apply) fn stopped_parts(
+    machine: &Machine,
+    status: &Status,
+    resting: &BTreeSet<String>,
+) -> Result<Vec<String>, StepError> {
+    let stopped = parts(machine, status)?.into_iter().filter(|part| !part.is_active() && !part.works(resting));
+    Ok(stopped.map(|part| part.id).collect())
 }
 
 /// The services, sockets, timers and paths that are active.

@@ -24,7 +24,7 @@ const DEFAULT_MODE: u32 = 0o644;
 const PROGRAM_MODE: u32 = 0o755;
 
 /// `file` is an entry of `write_files`.
-pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
+pub(super) fn check(file: &Tree, folders: &Folders, uses_apt: bool) -> Option<Diagnostic> {
     let content = value(file, "content").filter(|_| !is_set(file, VERBATIM))?;
     let written = content.as_str()?;
     let bytes = match text(file, "encoding") {
@@ -44,7 +44,7 @@ pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
     } else {
         // Appended text keeps the mode of its file.
         let mode = mode_of(file).or((!is_set(file, "append")).then_some(DEFAULT_MODE));
-        let for_cron = cron::File { path, content: Some(&bytes), mode, owner: text(file, "owner") };
+        let for_cron = cron::File { path, content: Some(&bytes), mode, owner: text(file, "owner"), uses_apt };
         let odd = Oddity::of(&bytes).and_then(|oddity| mistake(oddity, path, is_executable(file)));
         let (problem, remedy) = odd.or_else(|| cron::mistake(&for_cron))?;
         (problem.to_owned(), remedy.to_owned())
@@ -55,10 +55,10 @@ pub(super) fn check(file: &Tree, folders: &Folders) -> Option<Diagnostic> {
 }
 
 /// The same for a link or download, of which only the name is known.
-pub(super) fn check_step(step: &Tree) -> Option<Diagnostic> {
+pub(super) fn check_step(step: &Tree, uses_apt: bool) -> Option<Diagnostic> {
     let name = value(step, "name").filter(|_| matches!(text(step, "kind"), "links" | "downloads"))?;
     let path = name.as_str()?;
-    let (problem, remedy) = cron::mistake(&cron::File { path, ..cron::File::default() })?;
+    let (problem, remedy) = cron::mistake(&cron::File { path, uses_apt, ..cron::File::default() })?;
     Some(Diagnostic::error(codes::VALUE_NOT_MEANT, format!("`{path}` {problem}"), remedy).at(name.span, "this entry"))
 }
 
@@ -67,6 +67,7 @@ pub(super) fn check_copy(
     source: &CopySource,
     part: &Tree,
     oddities: &BTreeMap<ContentHash, Oddity>,
+    uses_apt: bool,
 ) -> Vec<Diagnostic> {
     let Some(copy) = Placed::of(source, part).filter(|copy| !is_set(&copy.entry, VERBATIM)) else { return Vec::new() };
     if oddities.is_empty() && !cron::may_read(&copy.path) {
@@ -94,7 +95,8 @@ pub(super) fn check_copy(
     files.retain(|(path, ..)| !texts.contains(path.as_str()));
     let found = files.into_iter().filter_map(|(path, hash, is_program)| {
         let mode = mode_of(&copy.entry).unwrap_or(if is_program { PROGRAM_MODE } else { DEFAULT_MODE });
-        let for_cron = cron::File { path: &path, content: None, mode: Some(mode), owner: text(&copy.entry, "owner") };
+        let for_cron =
+            cron::File { path: &path, content: None, mode: Some(mode), owner: text(&copy.entry, "owner"), uses_apt };
         let odd = oddities.get(&hash).and_then(|oddity| mistake(*oddity, &path, mode & 0o111 != 0));
         let (problem, remedy) = odd.or_else(|| cron::mistake(&for_cron))?;
         Some(objection(&path, problem, remedy).at(copy.entry.span, "this entry"))

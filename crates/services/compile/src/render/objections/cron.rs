@@ -1,4 +1,5 @@
-//! Finds files that cron would ignore without a word. The rules are those of cron(8) and run-parts(8) on Debian.
+//! Finds files that cron would ignore without a word. Only Debian's cron(8) and run-parts(8) restrict their names;
+//! cronie also reads names with dots.
 
 use std::path::Path;
 
@@ -20,6 +21,8 @@ pub(super) struct File<'a> {
     pub(super) mode: Option<u32>,
     /// `USER` or `USER:GROUP`; empty for root.
     pub(super) owner: &'a str,
+    /// Whether its node has Debian's cron.
+    pub(super) uses_apt: bool,
 }
 
 /// Whether cron may read something at or below this path.
@@ -35,9 +38,10 @@ pub(super) fn mistake(file: &File<'_>) -> Option<(&'static str, &'static str)> {
         return None;
     }
     let is_program = PROGRAMS.contains(&folder);
-    if (is_program || folder == TABLES) && !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
+    let has_plain_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    if file.uses_apt && (is_program || folder == TABLES) && !has_plain_name {
         return Some((
-            "has an error in its name, so cron would ignore it",
+            "has an error in its name, so the cron of Debian and Ubuntu would ignore it",
             "use only letters, digits, dashes and underscores, and no dot",
         ));
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use muster_doc::template::Value;
 use muster_doc::{Diagnostic, Severity, Tree, codes, emit};
+use muster_recipe::System;
 use muster_types::{GroupName, NodeName};
 
 use self::exposed_secrets::ExposedSecrets;
@@ -46,13 +47,22 @@ impl Compiled {
 
     /// Why the file must not be applied, sorted by position. `applied` gives the current version, if the cluster has one.
     pub fn objections(&self, applied: impl FnOnce() -> Option<Self>) -> Vec<Diagnostic> {
-        let mut all = self.all_objections();
+        self.objections_on(&BTreeMap::new(), applied)
+    }
+
+    /// The same, with the systems that a plan has found. Nothing else says which system an existing host has.
+    pub fn objections_on(
+        &self,
+        systems: &BTreeMap<NodeName, System>,
+        applied: impl FnOnce() -> Option<Self>,
+    ) -> Vec<Diagnostic> {
+        let mut all = self.all_objections(systems);
         if all.iter().any(|(_, objection)| objection.command.is_some())
             && let Some(mut applied) = applied()
         {
             // A new value of a secret is no edit of the command.
             applied.give_secrets(self.secrets.clone());
-            let known = applied.all_objections();
+            let known = applied.all_objections(systems);
             all.retain(|(group, new)| {
                 new.command.is_none() || !known.iter().any(|(other, old)| other == group && old.command == new.command)
             });
@@ -67,14 +77,20 @@ impl Compiled {
         self.without_secrets(found)
     }
 
-    fn all_objections(&self) -> Vec<(GroupName, Objection)> {
+    fn all_objections(&self, systems: &BTreeMap<NodeName, System>) -> Vec<(GroupName, Objection)> {
         let (members, samples) = self.trial_members();
         let view = self.view(&members);
         let mut nodes: BTreeSet<(NodeName, GroupName)> = samples.into_iter().collect();
+        // For each group of existing hosts, whether one of them is known to use apt.
+        let mut hosts_with_apt = BTreeMap::new();
         for spec in &self.spec.groups {
             // Hosts with other variables may get other entries.
             let mut known_vars = BTreeSet::new();
             let names = self.groups.get(&spec.name).map_or(&[][..], |group| &group.names);
+            if spec.hosts().next().is_some() {
+                let uses_apt = names.iter().flatten().filter_map(|name| systems.get(name)).any(System::uses_apt);
+                hosts_with_apt.insert(&spec.name, uses_apt);
+            }
             let distinct =
                 spec.hosts().zip(names).filter(|(host, name)| name.is_some() && known_vars.insert(emit(&host.vars)));
             nodes.extend(distinct.filter_map(|(_, name)| Some((name.clone()?, spec.name.clone()))));
@@ -83,13 +99,17 @@ impl Compiled {
         let mut all = Vec::new();
         for (node, name) in nodes {
             let Some(group) = self.groups.get(&name) else { continue };
-            let (found, _) = noting(|| self.objections_of(&node, group, &view));
+            let uses_apt = hosts_with_apt.get(&name).copied().unwrap_or_else(|| {
+                let of_image = group.choice(group.index_of(&node)).image.as_deref().and_then(System::of_image);
+                of_image.is_none_or(|system| system.uses_apt())
+            });
+            let (found, _) = noting(|| self.objections_of(&node, group, &view, uses_apt));
             all.extend(found.into_iter().map(|objection| (name.clone(), objection)));
         }
         all
     }
 
-    fn objections_of(&self, name: &NodeName, group: &Group, view: &Arc<ClusterView>) -> Vec<Objection> {
+    fn objections_of(&self, name: &NodeName, group: &Group, view: &Arc<ClusterView>, uses_apt: bool) -> Vec<Objection> {
         let Some(node) = view.node(name.as_str()) else { return Vec::new() };
         let mut exposed = ExposedSecrets::default();
         let mut found = Vec::new();
@@ -98,7 +118,7 @@ impl Compiled {
             && let Ok(node) = self.node_config(name, view)
         {
             found.extend(accounts::check(&node.config));
-            found.extend(self.check_contents(&node.config));
+            found.extend(self.check_contents(&node.config, uses_apt));
         }
         let oddities: BTreeMap<_, _> = self.copies.values().flat_map(|scan| scan.oddities.clone()).collect();
         for part in group.parts(group.index_of(name)) {
@@ -111,17 +131,20 @@ impl Compiled {
                 if !(uses_secrets && self.is_sandbox_copy()) {
                     found.extend(accounts::check(&tree));
                 }
-                found.extend(self.check_contents(&tree));
-                found.extend(part.copy.iter().flat_map(|source| contents::check_copy(source, &tree, &oddities)));
+                found.extend(self.check_contents(&tree, uses_apt));
+                found.extend(
+                    part.copy.iter().flat_map(|source| contents::check_copy(source, &tree, &oddities, uses_apt)),
+                );
             }
         }
         found.into_iter().map(Objection::from).chain(exposed.objections()).collect()
     }
 
-    fn check_contents(&self, config: &Tree) -> Vec<Diagnostic> {
+    fn check_contents(&self, config: &Tree, uses_apt: bool) -> Vec<Diagnostic> {
         let steps = value(config, "muster").map_or(&[][..], |own| list(own, "reload"));
-        let of_files = list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders));
-        of_files.chain(steps.iter().filter_map(contents::check_step)).collect()
+        let of_files =
+            list(config, "write_files").iter().filter_map(|file| contents::check(file, &self.folders, uses_apt));
+        of_files.chain(steps.iter().filter_map(|step| contents::check_step(step, uses_apt))).collect()
     }
 }
 

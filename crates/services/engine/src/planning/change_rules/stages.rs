@@ -86,6 +86,7 @@ pub(crate) fn before_reloads(change: &CheckedChange, findings: &[Finding], is_ex
 pub(crate) fn only_files(change: &CheckedChange) -> Held {
     let needs_others =
         |step: &Step| is_runcmd(step) || is_final(step) || step.purpose() == Purpose::Mount && change.runs(step);
-    let is_first = |step: &Step| matches!(&step.kind, StepKind::Repository(repository) if repository.is_first);
-    ids(change.new.steps.iter().skip_while(|step| is_first(step) || !needs_others(step)))
+    // The files in `/etc` follow the repositories.
+    let is_repository = |step: &Step| matches!(step.kind, StepKind::Repository(_));
+    ids(change.new.steps.iter().skip_while(|step| is_repository(step) || !needs_others(step)))
 }

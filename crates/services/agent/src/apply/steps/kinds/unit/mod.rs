@@ -1,11 +1,13 @@
 //! Starts, restarts, stops and masks systemd units.
 
 pub(in crate::apply) mod boot;
+pub(in crate::apply) mod conditions;
 mod preparation;
 mod record;
 pub(in crate::apply) mod removal;
 pub(in crate::apply) mod takeover;
 
+use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -68,8 +70,14 @@ impl Applies for Unit {
     fn observe(&self, machine: &Machine, done: Option<&StepDetails>) -> Observation {
         let status = systemd::status(machine, &self.name)?;
         let mut actions = state_actions(machine, self, &status);
-        let stopped_parts =
-            if self.state == UnitState::Running { systemd::stopped_parts(machine, &status)? } else { Vec::new() };
+        let mut stopped_parts = Vec::new();
+        if self.state == UnitState::Running {
+            let resting = conditions::resting(machine, &self.name);
+            stopped_parts = systemd::stopped_parts(machine, &status, &resting)?;
+            if status.live.rest.is_some() && (done.is_none() || !self.is_template() && !status.works(&resting)) {
+                actions.push(Action::Start);
+            }
+        }
         if done.is_some()
             && (actions.contains(&Action::Start) || !stopped_parts.is_empty())
             && !is_held(machine, &self.name)
@@ -88,8 +96,6 @@ impl Applies for Unit {
                     record.changes(&now).into_iter().any(|path| is_implied(self, path)).then_some(Action::Restart),
                 );
             }
-        } else if self.state == UnitState::Running && done.is_none() && status.live.rest.is_some() {
-            actions.push(Action::Start);
         }
 
         let may_keep_running = done.is_none() && self.keeps_running && Record::read(machine, &self.name)?.is_none();
@@ -117,7 +123,7 @@ impl Applies for Unit {
         let has_finished =
             status.live.rest == Some(Rest::Oneshot) && (status.live.has_run || record.started_with.is_some());
         let is_failing = status.activity != "active" && !self.is_template() && !has_finished
-            || !systemd::stopped_parts(machine, &status)?.is_empty();
+            || !systemd::stopped_parts(machine, &status, &record.resting)?.is_empty();
         let starts = self.state == UnitState::Running && (is_failing || change.is_some());
         for text in self.before.iter().filter(|_| starts) {
             applied.output = Some(run_script(context, &format!("set -e\n{text}")).await?);
@@ -143,13 +149,18 @@ impl Applies for Unit {
             }
             start(self, change.unwrap_or(Action::Start), &status, context).await?;
         }
+        // A new definition may have new conditions.
+        if record.changes(&now).iter().any(|path| path.starts_with("/etc/systemd/system/")) {
+            record.running.clear();
+        }
+        conditions::note(self, &mut record, context)?;
         let is_taken_over = self.state == UnitState::Running && record.started_with.is_none() && !now.is_empty();
         if starts || is_taken_over {
             record.started_with = Some(now);
             record.is_stale = false;
             record.last_change = systemd::status(machine, &self.name)?.last_change;
-            record.write(machine, &self.name)?;
         }
+        record.write(machine, &self.name)?;
         Ok(applied)
     }
 
@@ -184,7 +195,7 @@ fn state_actions(machine: &Machine, unit: &Unit, status: &Status) -> Vec<Action>
     let actions = [
         (Action::Unmask, status.is_masked && unit.state != UnitState::Masked),
         (Action::Enable, starts && boot::is_left_out(machine, status)),
-        (Action::Start, starts && !status.is_active() && !status.works()),
+        (Action::Start, starts && !status.is_active() && status.live.rest.is_none()),
         (Action::Disable, is_off && status.is_enabled()),
         // A socket or timer could start it again before it is masked.
         (Action::Mask, !status.is_masked && unit.state == UnitState::Masked),
@@ -288,11 +299,11 @@ async fn start(unit: &Unit, action: Action, status: &Status, context: &mut Conte
     started.and(start_all(&services, Action::Start, context).await)?;
 
     let status = systemd::status(machine, &unit.name)?;
-    if status.live.rest == Some(Rest::UnmetCondition) {
+    if status.is_skipped() {
         machine.warn(format!("systemd skips it, since a condition is not met; see `systemctl status {}`", status.id));
     }
     // The unit starts although a part fails, and a reload starts no part.
-    start_all(&systemd::stopped_parts(machine, &status)?, Action::Start, context).await
+    start_all(&systemd::stopped_parts(machine, &status, &BTreeSet::new())?, Action::Start, context).await
 }
 
 async fn start_all(names: &[String], action: Action, context: &mut Context<'_>) -> Result<(), StepError> {

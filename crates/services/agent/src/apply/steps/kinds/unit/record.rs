@@ -30,6 +30,12 @@ pub(super) struct Record {
     pub(super) is_stale: bool,
     /// `Status::last_change` when it was last known to have the files of `started_with`.
     pub(super) last_change: String,
+    /// The ids, of the unit and its parts, that were rightly inactive after its step.
+    #[serde(default)]
+    pub(super) resting: BTreeSet<String>,
+    /// The ids of the daemons among them that have run.
+    #[serde(default)]
+    pub(super) running: BTreeSet<String>,
 }
 
 impl Record {

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Takes the place of systemctl for the scripts of packages. It notes the units that they start in the file `held`, and passes
-# everything else on. The units in the file `exempt` start at once, and so do those that ran before.
+# Takes the place of systemctl for the scripts of packages. If they start a unit whose settings are in the file `settings`,
+# it only notes the unit in `held`. The units in `exempt` start at once, and so do those that ran before. Each line of `awaited`
+# has a new unit, and a path after which that unit restarts.
 set -f
 folder=${0%/*}
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
@@ -18,6 +19,31 @@ done
 runs() { systemctl --quiet is-active -- "$1"; }
 
 is_exempt() { sed 's/\.service$//' "$folder/exempt" | grep -qxF -e "$1"; }
+
+# Prints the paths in `settings` that have the unit's name, or lie where the packages of its source have files in /etc.
+# shellcheck disable=SC2016,SC2086
+settings_of() {
+    stem=${1%%[@.]*}
+    name=${stem#systemd-}
+    name=${name%%-*}
+    owners=$(dpkg-query --search "*/systemd/system/${stem}[@.]*" | sed 's/: .*//; s/,//g')
+    sources=$(dpkg-query --show --showformat=' ${source:Package} ' $owners $DPKG_MAINTSCRIPT_PACKAGE)
+    packages=$(dpkg-query --show --showformat='${source:Package} ${binary:Package}\n' | values_of "$sources" | tr '\n' ' ')
+    {
+        dpkg-query --listfiles $packages
+        values_of "$packages" </var/lib/ucf/registry
+    } | awk -v name="/${name%d}" -v settings="$folder/settings" '
+        # In the folders that many packages share, only the file itself counts.
+        function place(path, parts) {
+            split(path, parts, "/")
+            return parts[3] ~ /^(default|security|systemd|cron\..*|(apparmor|init|logrotate|pam|profile|rsyslog|sysctl)\.d)$/ ? path : parts[3]
+        }
+        /^\/etc\// { own[place($0)] = 1 }
+        END { while ((getline file <settings) > 0) if ((place(file) in own) || index(file, name)) print file }'
+}
+
+# Prints the second word of each line that begins with one of these words.
+values_of() { awk -v keys=" $1 " 'index(keys, " " $1 " ") { print $2 }'; }
 
 case $verb in
 start | restart | reload | reload-or-restart) ;;
@@ -41,7 +67,17 @@ for unit in $units; do
     if runs "$unit" || is_exempt "$unit"; then
         passed="$passed $unit"
     elif [ "$verb" != reload ]; then
-        echo "$unit" >>"$folder/held"
+        settings=$(settings_of "$unit" 2>/dev/null)
+        # The following steps may need DNS.
+        if [ -n "$settings" ] && [ "$unit" != systemd-resolved ]; then
+            echo "$unit" >>"$folder/held"
+        else
+            passed="$passed $unit"
+        fi
+        # Any file may be a setting of a daemon that has none of its own.
+        printf '%s\n' "${settings:-$(cat "$folder/last")}" | while IFS= read -r path; do
+            printf '%s %s\n' "$unit" "$path"
+        done >>"$folder/awaited"
     fi
 done
 # shellcheck disable=SC2086
