@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 68] = [
+const COMMANDS: [(&str, &str); 69] = [
     ("audit", "audit"),
     ("backup", "state backup kept.muster-backup"),
     ("state-info", "state info"),

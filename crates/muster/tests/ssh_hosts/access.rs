@@ -18,17 +18,18 @@ fn use_keys_of_homes(lab: &Lab) {
 }
 
 #[test]
-fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
+fn a_removed_user_loses_what_the_file_declared_and_nothing_else() {
     let lab = Lab::new(1);
     let on_host = |script: &str| lab.hosts.run("a1", script);
     use_keys_of_homes(&lab);
-    on_host("usermod -aG users asked");
-    let state = "grep ^asked: /etc/shadow; id -nG asked";
+    on_host("usermod -aG users,audio asked");
+    let state = "grep ^asked: /etc/shadow";
     let before = on_host(state);
     let access = format!("sudo: ALL=(ALL) ALL, groups: [adm, users], ssh_authorized_keys: ['{}']", public_key(&lab));
     let password = "lock_passwd: false, hashed_passwd: $6$ours";
     lab.describe(&format!(
-        "hosts: [a1], cloud_init: {{ users: [{{ name: asked, {access}, {password} }}, {{ name: guest, {access}, {password} }},
+        "hosts: [a1], cloud_init: {{ users: [{{ name: asked, {access}, {password}, expire_on_removal: false }},
+           {{ name: guest, {access}, {password} }},
            {{ name: remote, {access} }}] }}"
     ));
     lab.muster("up").success();
@@ -38,17 +39,17 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     lab.describe("hosts: [a1]");
     let plan = lab.muster("plan --diff").success();
     let expected = [
-        "guest (keys, sudo, password, group adm, group users, account if Muster has created it)",
+        "guest (keys, sudo, password, group adm, group users, account)",
         "/home/guest/.ssh/authorized_keys on web-1: loses the key",
         "loses the rule asked ALL=(ALL) ALL",
         "guest loses the password",
-        "asked leaves the group adm",
+        "asked leaves the group users",
     ];
     assert_says(&plan, &expected);
-    assert!(!plan.stdout.contains("asked leaves the group users"), "{plan}");
-    assert_says(&lab.muster("up").success(), &["remote keeps the keys in /nfs/remote/.ssh/authorized_keys"]);
+    assert_says(&lab.muster("up --yes").success(), &["remote keeps the keys in /nfs/remote/.ssh/authorized_keys"]);
     assert!(["guest@a1", "asked@a1", "remote@a1"].iter().all(|account| !lab.try_on(account, "true")));
     assert_eq!(on_host(state), before);
+    assert_eq!(on_host("id -nG asked"), "asked audio\n");
     let rest = "ls /etc/sudoers.d /home/guest/thesis | grep -e muster -e thesis; grep ^guest: /etc/shadow | cut -d: -f2; id -nG guest";
     assert_eq!(on_host(rest), "/home/guest/thesis\n*\nguest\n");
     lab.muster("plan --detailed-exitcode").success();

@@ -97,7 +97,9 @@ impl<'a> Revocation<'a> {
             grants.iter().filter(allows_sudo).map(|grant| grant.user.clone()).collect()
         };
         let mut remaining = Vec::new();
-        for user in (&users(self.known) - &users(given)).into_iter().filter(|user| !self.expires(user)) {
+        // The owner needs that right.
+        let matters = |user: &String| !self.expires(user) && self.terms.login_account() != Some(user);
+        for user in (&users(self.known) - &users(given)).into_iter().filter(matters) {
             let text = other_sources::sudo_rules(self.machine, &user, self.known)?;
             remaining.extend(text.map(|text| (user, text)));
         }

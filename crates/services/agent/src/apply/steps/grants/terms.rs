@@ -61,6 +61,10 @@ impl Terms {
         &self.login
     }
 
+    pub(super) fn login_account(&self) -> Option<&String> {
+        if let OwnerLogin::Account { name, .. } = &self.login { Some(name) } else { None }
+    }
+
     pub(in crate::apply) fn may_be_key_of_owner(&self, key: &str) -> bool {
         match &self.login {
             OwnerLogin::None => false,
