@@ -168,7 +168,12 @@ impl<'a> Revocation<'a> {
                 !ledger.has_ever_created_user(user)
                     && !matches!(ledger.record::<String>(&former_expiry_key(user)), Ok(Some(_)))
             }
-            GrantKind::Group(group) => !ledger.has_added_member(group, user),
+            // A killed run may have ended the membership, and its record.
+            GrantKind::Group(group) => {
+                let has_ended =
+                    Accounts::load(self.machine).is_ok_and(|accounts| !accounts.group.has_member(group, user));
+                !has_ended && !ledger.has_added_member(group, user)
+            }
             GrantKind::Keys | GrantKind::Sudo | GrantKind::Password => false,
         }
     }
