@@ -34,7 +34,6 @@ fn a_removed_user_loses_what_the_file_declared_and_nothing_else() {
     ));
     lab.muster("up").success();
     assert!(lab.try_on("guest@a1", "touch thesis") && lab.try_on("asked@a1", "true"));
-    on_host(&format!("echo '{} own' >>/home/guest/.ssh/authorized_keys", public_key(&lab)));
 
     lab.describe("hosts: [a1]");
     let plan = lab.muster("plan --diff").success();
@@ -47,6 +46,7 @@ fn a_removed_user_loses_what_the_file_declared_and_nothing_else() {
     ];
     assert_says(&plan, &expected);
     assert_says(&lab.muster("up --yes").success(), &["remote keeps the keys in /nfs/remote/.ssh/authorized_keys"]);
+    on_host(&format!("echo '{} own' >>/home/guest/.ssh/authorized_keys", public_key(&lab)));
     assert!(["guest@a1", "asked@a1", "remote@a1"].iter().all(|account| !lab.try_on(account, "true")));
     assert_eq!(on_host(state), before);
     assert_eq!(on_host("id -nG asked"), "asked audio\n");
