@@ -113,7 +113,7 @@ fn units_do_their_work_start_at_boot_and_end_with_their_entries() {
 
     // The condition of a unit that has run is unmet at one start.
     lab.ask("mv /srv/switch /srv/away; systemctl restart skipped; mv /srv/away /srv/switch");
-    assert_says(&lab.muster("status"), &["skipped.service is inactive"]);
+    assert_says(&lab.muster("status"), &["unit skipped.service", "a condition was not met"]);
     assert_says(&lab.muster("drift"), &["skipped.service"]);
     lab.muster("up --yes").success();
     assert_eq!(states(), "active inactive inactive linked disabled");
