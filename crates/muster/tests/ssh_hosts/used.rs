@@ -164,7 +164,7 @@ fn the_account_that_logs_in_is_not_locked_out() {
     refused("users: [{ name: asked, expiredate: 2001-01-01 }]");
     refused("chpasswd: { users: [{ name: asked, password: another, type: text }] }");
     describe("users: [asked]");
-    lab.muster("up").success();
+    lab.muster("up --yes").success();
     lab.hosts.run("a1", "id plain && test -d ~plain");
     lab.muster("down --yes").success();
 }
