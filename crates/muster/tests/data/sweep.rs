@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use muster_testkit::storage::{ACCESS_KEY, SECRET_KEY, StorageServer};
-use muster_testkit::{PATIENCE, Running, count, figure, guide, python, skipped, wait_for};
+use muster_testkit::{
+    PATIENCE, Running, Sandbox, count, figure, guide, install_release, program_for_hosts, python, replace_program,
+    skipped, wait_for,
+};
 use nix::sys::signal::Signal;
 
 use crate::Lab;
@@ -132,4 +135,44 @@ fn snakemake_runs_the_workflow_of_its_guide() {
     let page = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/snakemake.md")).unwrap();
     let page = page.replace("snakemake --profile", &format!("{} -m snakemake --profile", python.display()));
     guide::run_to_end(&Lab::new().sandbox, &page);
+}
+
+/// Each task succeeds once the file `fixed` exists. Before that, only the item `b` does.
+const STORED_BY_0_5: &str = r#"printf '%s\n' 'a b' b "it's" >names; echo '[{"n": 1}, 2]' >values
+step='test "$MUSTER_ITEM" = b -o -e fixed && echo "$MUSTER_ITEM"'
+muster task submit -- sh -c 'echo single; test -e fixed'
+muster task submit --each-line names -- sh -c "$step"
+muster task submit --after 2 -- touch published
+muster task submit --array 5-7 -- sh -c "$step"
+muster task submit --each-json values -- sh -c "$step"
+muster task submit --each-line names --input "file://$PWD/fixed:in" --output "out:file://$PWD/out/{{.}}" -- cp in out
+exits 1 muster task wait 1-6"#;
+
+const RERUN_TODAY: &str = r#"same 6 "$(muster task ls --all --json | grep -c '"id"')"
+same single "$(muster task logs 1)"
+values() { muster task items "$@" --csv | tail -n +2 | cut -d , -f 2 | tr -d '"' | paste -sd /; }
+same "a b/b/it's" "$(values 2)"; same "a b/it's" "$(values 2 --failed)"; same 5/6/7 "$(values 4 --failed)"
+touch fixed; mkdir -p out
+muster task rerun 1,2,4,5,6
+muster task wait 1-6
+test -e published
+same "a b/b/it's" "$(muster task logs 2 | paste -sd /)"; same 5/6/7 "$(muster task logs 4 | paste -sd /)"
+same "a b/b/it's" "$(ls out | paste -sd /)"
+same "a b/b/it's" "$(muster task submit --wait --each-line names -- echo '{{.}}' | paste -sd /)""#;
+
+#[test]
+#[ignore = "soak sweep"]
+fn tasks_that_0_5_has_stored_are_listed_and_rerun() {
+    let folder = tempfile::tempdir().unwrap();
+    let program = install_release("0feac4ab", folder.path());
+    let lab = Lab::of(Sandbox::new(&program).with_variable("TMPDIR", folder.path().display().to_string()));
+    for script in [STORED_BY_0_5, RERUN_TODAY] {
+        let processes = [lab.serve(&[]), lab.start("worker --cpus 1")];
+        lab.script(script);
+        for process in processes.into_iter().rev() {
+            process.signal(Signal::SIGTERM);
+            process.wait();
+        }
+        replace_program(&program_for_hosts(), &program);
+    }
 }

@@ -1,6 +1,9 @@
 //! Each kind of storage system, with the same files and commands.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use muster_testkit::storage::{ACCESS_KEY, SECRET_KEY, StorageServer};
 use muster_testkit::{HttpMock, SshHosts, assert_says, require_networks};
@@ -116,6 +119,47 @@ fn a_server_that_is_overloaded_and_sends_no_ranges_is_waited_for() {
     let url = server.url();
     drop(server);
     assert_says(&lab.muster(&format!("data cat {url}/file")).exits(69), "cannot connect");
+}
+
+#[test]
+fn a_download_without_ranges_shows_what_has_arrived() {
+    const HALF: usize = 200_000;
+    let (lab, listener) = (Lab::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}/file", listener.local_addr().unwrap());
+    let may_end = Arc::new(OnceLock::new());
+    let gate = Arc::clone(&may_end);
+    let answer = move |mut stream: TcpStream| -> std::io::Result<()> {
+        let head: Vec<String> =
+            BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", 2 * HALF)?;
+        if head.first().is_some_and(|line| line.starts_with("GET")) {
+            stream.write_all(&vec![b'a'; HALF])?;
+            gate.wait();
+            stream.write_all(&vec![b'b'; HALF])?;
+        }
+        Ok(())
+    };
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let answer = answer.clone();
+            std::thread::spawn(move || answer(stream));
+        }
+    });
+
+    lab.json(&format!("copy --background {url} ."));
+    let transfer = lab.wait_for_a_part();
+    assert!(transfer["counts"]["bytes"].as_u64() <= Some(HALF as u64), "{transfer}");
+    may_end.set(()).unwrap();
+    lab.script(&format!("muster data transfer wait {}; same 400000 $(wc -c <file)", transfer["id"]));
+}
+
+#[test]
+fn every_file_that_has_failed_is_named() {
+    Lab::new().script(
+        r#"mkdir tree; (cd tree; seq 150 | sed s/^/unread-/ | xargs touch; chmod 0 unread-*; touch good)
+        plain muster copy file://$PWD/tree copied >said 2>&1 && false
+        same 150 "$(grep -o 'unread-[0-9]*' said | sort -u | wc -l)""#,
+    );
 }
 
 #[test]

@@ -204,18 +204,33 @@ fn a_revert_restores_the_host_and_a_removal_spares_only_the_owner() {
     let key = fs_err::read_to_string(lab.hosts.key().with_extension("pub")).unwrap();
     let owner = format!("asked: {{ groups: [sudo], ssh_authorized_keys: ['{}'] }}", key.trim());
 
+    let unit = "[Service]\\nExecStart=sleep infinity\\n[Install]\\nWantedBy=multi-user.target\\n";
+    lab.hosts.run("a1", &format!("printf '{unit}' >/etc/systemd/system/own.service; systemctl enable --now own"));
+    let unit_state = || lab.hosts.host("a1").console("systemctl show -P UnitFileState,ActiveState,MainPID own").stdout;
+    let before = unit_state();
+    let declared = format!("units: {{ own: {{}} }}, {declared}");
+
     let lockout = "rollout: { confirm_within: 5s }, \
                    cloud_init: { runcmd: [{ command: touch /etc/nologin, undo: rm -f /etc/nologin }] }";
     lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}, {lockout}"));
     assert_ne!(lab.muster("up --yes").code, 0);
     assert!(!holds(&lab, "a1", "grep muster-config ~ada/.ssh/authorized_keys"), "the run was not reverted");
     assert_has_person_and_job(&lab, true);
+    assert_eq!(unit_state(), before);
 
     lab.describe_used(&format!("hosts: [a1], {declared}, {owner} }}"));
     lab.muster("up --yes").success();
+    // The unit ends with its entry, and runs again when that edit is reverted.
+    let without_unit = declared.replace("units: { own: {} }, ", "");
+    lab.describe_used(&format!("hosts: [a1], {without_unit}, {owner} }}, {lockout}"));
+    assert_ne!(lab.muster("up --yes").code, 0);
+    assert!(holds(&lab, "a1", "systemctl is-active own && systemctl is-enabled own"));
+    assert_ne!(unit_state(), before, "the unit has never stopped");
+
     lab.describe_used("hosts: [a1]");
     assert_says(&lab.muster("up --yes").success(), &["asked stays in the group sudo", "Muster may log in with it"]);
     assert_has_person_and_job(&lab, false);
+    assert!(!holds(&lab, "a1", "systemctl is-active own || systemctl is-enabled own"));
     assert!(lab.try_on("a1", &format!("echo {} | sudo -S true", lab.hosts.password())));
 }
 

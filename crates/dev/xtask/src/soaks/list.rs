@@ -622,9 +622,10 @@ pub const SOAKS: &[Soak] = &[
         name: "sweep",
         what: "Sweeps a script over 2,000 files with odd names, which are fetched from and stored in S3 and WebDAV. One of \
                two workers lacks a program, and some items exceed their memory. After one rerun, every result must be \
-               right: once by commands, and once from Python. Also runs the guide to Snakemake.",
+               right: once by commands, and once from Python. Also runs the guide to Snakemake, and reruns tasks that \
+               version 0.5 has stored.",
         sources: &[CONTROLLER, TASKS, DATA, &["python", "docs/guides/snakemake.md"]],
-        work: Work::Tests(Tests::new("--workspace --test data", &["sweep::"])),
+        work: Work::Tests(Tests::new("--workspace --test data", &["sweep::"]).with_released("0feac4ab")),
     },
     Soak {
         name: "controllers",

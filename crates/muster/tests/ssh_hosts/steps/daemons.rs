@@ -70,6 +70,18 @@ fn a_package_sets_itself_up_and_its_daemon_never_has_its_settings() {
         lab.ask("cd /srv; cat worker shop ledger relay; ls /var/lib/muster/apply/daemons"),
         "active active ours old old new"
     );
+
+    // A package that creates its database ignores a missing server, although the file has settings for that server.
+    add_daemon(&lab, "tables");
+    repository.add("dbconfig-common", &Package::default());
+    let (fields, script) = ("Depends: dbconfig-common, tables\n", "systemctl is-active tables >/srv/wiki; true");
+    repository.add("wiki", &Package { fields, script, ..Package::default() });
+    lab.up_with(
+        "packages: [store, wiki, tables], cloud_init: { ssh_pwauth: false, runcmd: [systemctl is-active store] }, \
+         files: { /etc/tables.conf: \"ours\\n\", /etc/store/store.conf: \"ours\\n\" }",
+    )
+    .success();
+    assert_eq!(lab.ask("cat /srv/wiki /srv/tables"), "active ours");
     assert_says(&lab.up_with("files: { /etc/cron.d/a.job: \"@daily root date\\n\" }"), &["no dot"]);
 
     lab.muster("down --yes").success();

@@ -48,6 +48,20 @@ fn software_of_a_recipe_is_updated_repaired_and_removed() {
 }
 
 #[test]
+#[ignore = "soak software"]
+fn a_python_package_with_only_a_setup_script_is_removed() {
+    let lab = Lab::used(1);
+    lab.publish_software();
+    lab.up_with(&format!("pip: {{ /opt/env: [--no-index, --find-links={VENDOR}, plain] }}")).success();
+    assert_eq!(
+        lab.ask("/opt/env/bin/python -m plain; ls /opt/env/lib/*/*/plain-*.egg-info/installed-files.txt | wc -l"),
+        "plain 1"
+    );
+    lab.up_with("").success();
+    assert_eq!(lab.ask("ls /opt"), "");
+}
+
+#[test]
 fn a_package_goes_down_as_well_as_up_and_gets_its_own_configuration_back() {
     let lab = Lab::used(1);
     for (version, fields) in [("1", "Conflicts: nftables\n"), ("2", "Conflicts: cron\n")] {

@@ -26,6 +26,11 @@ wheel tool 2 library
 wheel helper 1
 wheel library 1
 
+mkdir plain-1
+echo 'print("plain")' >plain-1/plain.py
+echo 'import setuptools; setuptools.setup(name="plain", version="1", py_modules=["plain"])' >plain-1/setup.py
+tar czf plain-1.tar.gz plain-1
+
 mkdir -p engine/DEBIAN
 chmod 755 engine/DEBIAN
 printf 'Package: engine\nVersion: 1\nArchitecture: all\nMaintainer: Tests <tests@example.org>\nDescription: a test\n' >Packages

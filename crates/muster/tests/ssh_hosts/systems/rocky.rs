@@ -80,6 +80,36 @@ fn the_plan_names_a_service_that_dnf_updates_with_a_new_package() {
     }
 }
 
+#[test]
+#[ignore = "soak systems"]
+fn the_host_s_settings_of_dnf_decide_nothing_and_an_older_file_needs_consent() {
+    let lab = rocky(
+        "for version in 1 2; do rpm_add tool $version; done
+         rpm_add library 1; rpm_add billing 1 'Requires: library'; rpm_add broken 1 'Requires: nothing'; rpm_add plain 1
+         rpm_publish
+         dnf --assumeyes install tool-2 billing
+         printf '%s\n' [main] assumeno=True strict=False skip_broken=True clean_requirements_on_remove=True >/tmp/own
+         sed -E '/^(.main.|clean_requirements)/d' /etc/dnf/dnf.conf >>/tmp/own; mv /tmp/own /etc/dnf/dnf.conf",
+    );
+    let up = |packages: &str| {
+        lab.describe_used(&format!("hosts: [admin@a1], packages: [{packages}]"));
+        lab.muster("up --yes")
+    };
+    let installed =
+        || lab.hosts.run("a1", "rpm -qa --qf '%{NAME}-%{VERSION}\n' tool library billing plain | sort | xargs");
+
+    up("plain, { name: billing, absent: true }").success();
+    assert_eq!(installed(), "library-1 plain-1 tool-2\n");
+    assert_says(&up("plain, broken").exits(1), &["dnf install failed"]);
+
+    let file = "/var/local/rpms/noarch/tool-1-1.noarch.rpm";
+    let sum = lab.hosts.run("a1", &format!("sha256sum <{file} | head -c 64"));
+    let older = format!("plain, {{ url: 'file://{file}', sha256: '{sum}' }}");
+    assert_says(&up(&older).exits(1), &["has a newer version of tool"]);
+    assert_says(&up(&older).success(), &["downgraded from 2-1 to 1-1"]);
+    assert_eq!(installed(), "library-1 plain-1 tool-1\n");
+}
+
 /// Debian has no Grafana, so the package has a web server in its place.
 #[test]
 #[ignore = "soak systems"]

@@ -335,7 +335,9 @@ impl Worker {
             Ok(()) => self.apply(index, memo, interrupted, left_over).await,
             Err(error) => Err(error),
         };
-        if matches!(result, Err(StepError::Exit { .. })) && Box::pin(self.start_daemons_for(index)).await {
+        if matches!(result, Err(StepError::Exit { .. } | StepError::NeedsDaemons))
+            && Box::pin(self.start_daemons_for(index)).await
+        {
             result = self.apply(index, StepDetails::default(), false, false).await;
         }
         let duration_ms = milliseconds(begun.elapsed());

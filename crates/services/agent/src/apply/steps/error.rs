@@ -119,6 +119,8 @@ pub(crate) enum StepError {
     OtherSource { path: String },
     #[error("apt would remove {packages}, which the plan could not know")]
     UnplannedRemoval { packages: String },
+    #[error("a package needs a database whose server has not started yet")]
+    NeedsDaemons,
     #[error("sshd does not read {path}, so its settings would have no effect")]
     UnreadBySshd { path: String },
     #[error("there is no free user or group id")]

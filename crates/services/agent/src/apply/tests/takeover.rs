@@ -6,6 +6,7 @@ use muster_api::{ApplyRequest, Origins, Preview, PreviewRequest};
 use muster_cloudinit::CloudConfig;
 use muster_types::Redacted;
 
+use super::contract::shell;
 use super::{Agent, Node, exists, last, reported, request};
 use crate::apply::removal::{List, Transition};
 use crate::apply::steps::undo::takeover::Occasion;
@@ -338,4 +339,32 @@ async fn settings_and_the_lines_of_sshd_stay_and_are_listed() {
         agent.remove_all().await;
         assert_eq!((node.read(&path[1..]).as_str(), agent.applier.kept().len()), ("Port 2222\n", 1), "{path}");
     }
+}
+
+#[tokio::test]
+async fn the_plan_asks_only_about_a_commit_that_deletes_files_of_the_host_or_cannot_be_read() {
+    let node = host();
+    let history = "git init -q --template= code; cd code; mkdir lib
+        commit() { git add -A; git -c maintenance.auto=false -c user.name=a -c user.email=a commit -qm a; git rev-parse HEAD; }
+        echo one | tee main lib/old >'lib/ä b'; commit; mkdir -p ../srv/app; cp -r main lib ../srv/app
+        echo two | tee main >new; commit; rm new; commit; rm lib/old; commit";
+    let commits = shell(&node, history);
+    let commits: Vec<&str> = commits.split_whitespace().collect();
+    let checkout = |folder: &str, commit: &str| {
+        let url = format!("file://{}/{folder}", node.root().display());
+        document("", &format!("{{kind: git, name: /srv/app, git: '{url}', commit: '{commit}'}}"))
+    };
+    let agent = node.agent();
+    agent.edit(&checkout("code", commits[0])).await;
+    for commit in &commits[1..3] {
+        assert!(!asks(&agent.edit(&checkout("code", commit)).await));
+    }
+
+    let document = Redacted::new(checkout("gone", commits[3]));
+    let question = PreviewRequest { document, origins: Origins::default(), manifests: [].into() };
+    assert!(asks(&agent.applier.preview(question).await.unwrap()));
+
+    let preview = agent.edit(&checkout("code", commits[3])).await;
+    assert!(asks(&preview) && preview.notices[0].effect.contains("cluster: lib/old;"), "{:?}", preview.notices);
+    assert_eq!([node.read("srv/app/lib/old"), node.read("var/backups/muster/srv/app/lib/old")], ["", "one\n"]);
 }

@@ -216,7 +216,7 @@ async fn send_content(agent: &Agent, root: &Path) {
 }
 
 /// Returns the words of the output.
-fn shell(node: &Node, script: &str) -> String {
+pub(super) fn shell(node: &Node, script: &str) -> String {
     let stand_ins = concat!(env!("CARGO_MANIFEST_DIR"), "/src/apply/tests/contract/stand_ins");
     let output = Command::new("sh").args(["-c", script]).current_dir(node.root()).env("STAND_INS", stand_ins).output();
     String::from_utf8_lossy(&output.unwrap().stdout).split_whitespace().collect::<Vec<_>>().join(" ")

@@ -7,6 +7,7 @@ use muster_api::Notice;
 use muster_cloudinit::{Checkout, Download, DownloadForm};
 
 use super::installed::{Installed, Stage};
+use super::next_commit;
 use super::update::Installation;
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
@@ -39,8 +40,10 @@ impl Applies for Download {
         let notice =
             Notice { item: self.item().to_string(), effect: Self::OVERWRITES.to_owned(), interrupts_work: true };
         let mut notices = if is_first && is_used { vec![notice] } else { Vec::new() };
-        if !notices.is_empty() && self.form == DownloadForm::Commit && Ledger::of(machine).is_some() {
-            notices.push(takeover::notice(&self.item(), "the files that the commit has"));
+        if self.form == DownloadForm::Commit && Ledger::of(machine).is_some() {
+            notices
+                .extend((is_first && is_used).then(|| takeover::notice(&self.item(), "the files that the commit has")));
+            notices.extend(next_commit::notice(machine, self));
         }
         let place = match self.form {
             DownloadForm::File { .. } if path.is_dir() => Err(StepError::Folder { path }),

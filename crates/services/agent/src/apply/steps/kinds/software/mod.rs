@@ -3,6 +3,7 @@
 mod archive;
 mod download;
 pub(in crate::apply) mod installed;
+mod next_commit;
 pub(in crate::apply) mod packages;
 mod pip;
 pub(crate) mod repository;

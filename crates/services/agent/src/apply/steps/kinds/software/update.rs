@@ -62,9 +62,11 @@ impl Installation<'_> {
         make_folders(machine, &installed.folder.join("x"), Ids::own())?;
         let staging = installed.staging_path();
         let mut update = Update { installed, source: staging.join("files"), ignored, is_repair };
+        let pin = self.source.digits().to_owned();
         let result = update.run(self, download.path(), &staging, context).await;
         files::remove_tree(&staging)?;
         result?;
+        update.installed.manifest.pin = pin;
         download.keep()?;
         update.installed.complete(context.step).await?;
         Ok(Applied::changed(true))
@@ -140,12 +142,7 @@ impl Update<'_> {
         if machine.terms().is_revert() || Ledger::of(machine).is_none() {
             return Ok(());
         }
-        let count = self.installed.take_out(|name| !new.contains_key(name))?;
-        if count > 0 {
-            machine
-                .warn(format!("the commit deletes files that the host had ({count}); /var/backups/muster has copies"));
-        }
-        Ok(())
+        self.installed.take_out(|name| !new.contains_key(name))
     }
 
     /// Files that were unpacked on another disk are copied to their place.

@@ -53,6 +53,9 @@ pub(super) struct Manifest {
     /// The user to whom the step has given its files.
     #[serde(default)]
     pub(super) user: Option<u32>,
+    /// The commit or checksum whose files were installed last.
+    #[serde(default)]
+    pub(super) pin: String,
     /// Whether a setup script has installed files without recording them.
     pub(super) has_unrecorded: bool,
     /// Whether the machine's image has brought the files.

@@ -81,28 +81,36 @@ impl Installed<'_> {
         verdict.filter(|_| undoer.ends_takeover_of(folder))
     }
 
-    /// Saves what the chosen files have replaced, so that it does not return when they are deleted. Returns their number.
-    pub(in crate::apply) fn take_out(&mut self, is_chosen: impl Fn(&Name) -> bool) -> Result<usize, StepError> {
+    /// The files of the host that would end with the chosen entries.
+    pub(in crate::apply) fn ending_files(&self, is_chosen: impl Fn(&Name) -> bool) -> Result<Vec<Name>, StepError> {
         let packages = PackageFiles::new(self.machine, &self.folder);
-        let mut set_aside = SetAside::read(self.machine)?;
         let mut names = Vec::new();
         for (name, entry) in &self.manifest.entries {
-            if entry.original.is_none() || !is_chosen(name) {
+            if entry.original.is_none() || !is_chosen(name) || self.backup_path(name).symlink_metadata().is_err() {
                 continue;
             }
-            let (path, backup) = (self.path(name), self.backup_path(name));
-            let Ok(saved) = backup.symlink_metadata() else { continue };
+            let path = self.path(name);
             let is_edited = Content::at(&path)?.is_some() && !entry.content.is_at(&path)?;
-            if is_edited || Verdict::of_part(&packages, &path) != Verdict::Delete {
-                continue;
+            if !is_edited && Verdict::of_part(&packages, &path) == Verdict::Delete {
+                names.push(name.clone());
             }
+        }
+        Ok(names)
+    }
+
+    /// Saves what the chosen files have replaced, so that it does not return when they are deleted.
+    pub(in crate::apply) fn take_out(&mut self, is_chosen: impl Fn(&Name) -> bool) -> Result<(), StepError> {
+        let names = self.ending_files(is_chosen)?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        let mut set_aside = SetAside::read(self.machine)?;
+        for name in &names {
+            let backup = self.backup_path(name);
+            let saved = backup.symlink_metadata().map_err(StepError::read(&backup))?;
             let access = [saved.mode() & 0o7777, saved.uid(), saved.gid()];
             let version = fs_err::read_link(&backup).map_or(HostVersion::File { backup, access }, HostVersion::Link);
-            set_aside.add_file(self.machine, &path, version)?;
-            names.push(name.clone());
-        }
-        if names.is_empty() {
-            return Ok(0);
+            set_aside.add_file(self.machine, &self.path(name), version)?;
         }
 
         // They now count as files that have replaced nothing.
@@ -114,7 +122,7 @@ impl Installed<'_> {
         for backup in names.iter().map(|name| self.backup_path(name)) {
             fs_err::remove_file(&backup).map_err(StepError::write(&backup))?;
         }
-        Ok(names.len())
+        Ok(())
     }
 
     /// Takes the chosen entries off the node and out of the manifest. Those that have to stay keep their entries.

@@ -295,13 +295,29 @@ fn leads_out_6(routes: &str) -> bool {
     routes.lines().any(is_default)
 }
 
-/// The packages that an installation would remove, by the current lists. If apt fails, so will the installation.
+/// The packages that an installation would remove.
 pub(in crate::apply) fn removed_by(machine: &Machine, names: &[String]) -> Vec<String> {
+    simulated(machine, names, "Remv ")
+}
+
+/// The other names, if some of these bring the helper with which Debian's packages create their databases. Without a
+/// terminal, it ignores a server that does not run, so that server has to be installed and started first.
+pub(super) fn without_users_of_databases(machine: &Machine, names: &[String]) -> Vec<String> {
+    let uses_database =
+        |names: &[String]| simulated(machine, names, "Inst ").iter().any(|new| new == "dbconfig-common");
+    if names.len() < 2 || !uses_database(names) {
+        return Vec::new();
+    }
+    names.iter().filter(|name| !uses_database(std::slice::from_ref(name))).cloned().collect()
+}
+
+/// The packages with this action in an installation, by the current lists. If apt fails, so will the installation.
+fn simulated(machine: &Machine, names: &[String], action: &str) -> Vec<String> {
     let Some(program) = machine.find("apt-get").filter(|_| machine.is_live()) else { return Vec::new() };
     let mut command = subprocess::command(&program, &APT_SETTINGS);
     command.args(["--simulate", "--quiet", "--allow-downgrades", "install", "--"]).args(names);
     let output = subprocess::output_of(command).unwrap_or_default();
-    output.lines().filter_map(|line| line.strip_prefix("Remv ")?.split(' ').next()).map(str::to_owned).collect()
+    output.lines().filter_map(|line| line.strip_prefix(action)?.split(' ').next()).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

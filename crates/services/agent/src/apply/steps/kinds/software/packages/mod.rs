@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;
-use crate::apply::steps::context::{Applied, Context, Machine};
+use crate::apply::steps::context::{Applied, Context, Machine, blocking};
 #[cfg(test)]
 use crate::apply::steps::kinds::Sample;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, unless};
@@ -222,11 +222,26 @@ async fn install(packages: &Packages, context: &mut Context<'_>) -> Result<Appli
             held.push(&package.name);
         }
     }
-    let installed = if uses_rpm { dnf::install(&names, context).await } else { apt::install(&names, context).await };
+    let installed =
+        if uses_rpm { dnf::install(&names, context).await } else { install_with_apt(&names, context).await };
     for name in held {
         hold::set(machine, name).await?;
     }
     installed.map(|()| Applied::changed(true))
+}
+
+async fn install_with_apt(names: &[String], context: &mut Context<'_>) -> Result<(), StepError> {
+    if daemons::is_holding(context.machine) {
+        let (machine, all) = (context.machine.clone(), names.to_vec());
+        let first = blocking(move || Ok(apt::without_users_of_databases(&machine, &all))).await?;
+        if !first.is_empty() {
+            apt::install(&first, context).await?;
+            if !daemons::awaited_by_held(context.machine)?.is_empty() {
+                return Err(StepError::NeedsDaemons);
+            }
+        }
+    }
+    apt::install(names, context).await
 }
 
 /// Fetches the lists if they lack a release. A node that cannot do that keeps the version that it has.
