@@ -15,6 +15,8 @@ const IN_USE: &str = "useradd -m bob; echo bob:secret | chpasswd; nft add table 
     printf 'MACs hmac-sha2-512-etm@openssh.com,hmac-sha1\nMatch User cy\nPasswordAuthentication yes\n' >>/etc/ssh/sshd_config
     printf 'Match User dan\nAuthenticationMethods publickey,password\n' >>/etc/ssh/sshd_config; systemctl restart ssh
     systemd-run --quiet socat TCP-LISTEN:8080,fork,reuseaddr /dev/null; systemd-run --quiet socat TCP-LISTEN:8081,fork,reuseaddr /dev/null";
+/// Each plan for a host without an agent would otherwise send it the whole debug build.
+const PREINSTALL: &str = "install -D /run/muster/bin/muster /usr/local/lib/muster/muster";
 const STATE: &str = "nft list ruleset; sshd -T; cat /etc/muster/baseline/* 2>/dev/null; true";
 const BY_SSHD: &str = "sshd: { AllowUsers: nobody }";
 
@@ -28,6 +30,9 @@ impl Site {
         require_nodes();
         let machines = Machines::new(GROUPS, None);
         machines.run("n-1", IN_USE);
+        for host in ["n-1", "n-2"] {
+            machines.run(host, PREINSTALL);
+        }
         let site = Self { machines, sandbox: Sandbox::new(crate::program()) };
         site.describe("");
         site

@@ -128,6 +128,7 @@ fn a_failed_upgrade_restores_the_agent_stops_the_run_and_names_the_remaining_acc
 }
 
 #[test]
+#[ignore = "soak bootstrap"]
 fn a_controller_upgrades_a_returning_host_and_then_ends_the_removed_access() {
     let older = Older::create(2, &format!("hosts: [a1, a2], {BOB}"));
     let (lab, first) = (&older.lab, older.lab.hosts.host("a1"));
@@ -145,6 +146,7 @@ fn a_controller_upgrades_a_returning_host_and_then_ends_the_removed_access() {
 }
 
 #[test]
+#[ignore = "soak bootstrap"]
 fn a_controller_does_not_upgrade_a_host_that_a_limit_has_left_out() {
     let older = Older::create(3, "hosts: [a1, a2, a3]");
     let (lab, last) = (&older.lab, older.lab.hosts.host("a3"));

@@ -92,6 +92,7 @@ impl Output {
 struct Seen {
     stdout: Stream,
     stderr: Stream,
+    last_line: Option<Instant>,
     ended: bool,
 }
 
@@ -216,7 +217,10 @@ impl Running {
     /// As `wait`, with a longer time limit, counted from its start.
     pub fn wait_within(mut self, limit: Duration) -> Output {
         let left = limit.saturating_sub(self.start.elapsed());
-        assert!(self.capture.wait(left, |seen| seen.ended), "the process does not end: {}", self.so_far());
+        if !self.capture.wait(left, |seen| seen.ended) {
+            let silence = self.capture.lock().last_line.unwrap_or(self.start).elapsed();
+            panic!("the process does not end, and has been silent for {silence:.0?}: {}", self.so_far());
+        }
         self.status = Some(self.child.wait().expect("a child can be waited for"));
         let elapsed = self.start.elapsed();
         let closed = self.capture.wait(END_OF_FILE_TIMEOUT, |seen| seen.stdout.closed && seen.stderr.closed);
@@ -257,6 +261,7 @@ fn watch(capture: &Arc<Capture>, file: impl Read + Send + 'static, stream: fn(&m
         while reader.read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0) {
             let line = String::from_utf8_lossy(&bytes).into_owned();
             capture.change(|seen| {
+                seen.last_line = Some(Instant::now());
                 let stream = stream(seen);
                 stream.bytes += line.len();
                 assert!(stream.bytes <= OUTPUT_BYTES_MAX, "a test's program wrote more than {OUTPUT_BYTES_MAX} bytes");

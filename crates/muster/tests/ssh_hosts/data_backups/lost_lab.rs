@@ -24,6 +24,7 @@ fn lose_everything(site: &Site, hosts: &[&str]) {
 }
 
 #[test]
+#[ignore = "soak data-backups"]
 fn slurm_returns_with_its_users_files_and_jobs() {
     let site = Site::with(3, &[systems::SLURM, PACKAGES]);
     let groups =
