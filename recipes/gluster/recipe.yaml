@@ -40,9 +40,11 @@ reload:
   - name: gluster-mount-point
     files: [/etc/systemd/system/gluster-mount.service, /etc/glusterfs/mount-point]
     command: /etc/glusterfs/mount-point gluster {{ vars.mount_point }}
+    after: gluster-mount
   # In the background, since the pool may forget a removed server only later.
   - name: gluster-follow
     files: [/etc/glusterfs/settings]
+    after: "{{ 'gluster-pool' if 'gluster/server' in group.recipes else 'gluster-mount' }}"
     command: >-
       systemctl stop gluster-follow 2>/dev/null;
       systemd-run --quiet --collect --unit gluster-follow

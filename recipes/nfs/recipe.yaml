@@ -91,7 +91,10 @@ roles:
       /etc/nfs-share/mount-point: { source: mount-point.sh, mode: "0755" }
       /etc/nfs-share/place.sh: { source: place.sh }
     reload:
-      - { name: nfs-mount-point, files: [/etc/nfs-share/mount, /etc/nfs-share/mount-point], command: "/etc/nfs-share/mount-point nfs {{ vars.mount_point }}" }
+      - name: nfs-mount-point
+        files: [/etc/nfs-share/mount, /etc/nfs-share/mount-point]
+        command: "/etc/nfs-share/mount-point nfs {{ vars.mount_point }}"
+        after: nfs-share
     on_remove: |
       systemctl stop nfs-share 2>/dev/null || true
       chattr -i {{ vars.mount_point }}/. 2>/dev/null || true

@@ -51,6 +51,7 @@ roles:
       - name: registry-logins
         files: [/etc/docker/registry/clients, /etc/docker/registry/password, /usr/local/sbin/registry-logins]
         command: /usr/local/sbin/registry-logins {{ vars.user }}
+        after: docker-registry
         on_remove: skip
     units:
       docker-registry:

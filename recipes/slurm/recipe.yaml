@@ -505,7 +505,7 @@ features:
       /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
     reload:
       # The daemons need its result.
-      - { name: slurm-upkeep, files: [/etc/slurm/settings, /usr/local/sbin/slurm-node], command: slurm-node configure }
+      - { name: slurm-upkeep, files: [/etc/slurm/settings, /usr/local/sbin/slurm-node], command: slurm-node configure, after: slurm-upkeep }
     units:
       slurm-upkeep: { files: [/etc/slurm/settings, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins] }
 
@@ -615,7 +615,7 @@ roles:
         packages: "{{ ['quota'] if let.is_server else [] }}"
         reload:
           # The first time, it counts all files.
-          - { name: slurm-quotas, files: [/etc/slurm/settings], command: slurm-quotas apply, timeout: 6h, on_remove: skip }
+          - { name: slurm-quotas, files: [/etc/slurm/settings], command: slurm-quotas apply, after: slurm-upkeep, timeout: 6h, on_remove: skip }
       cleaning: &cleaning
         when: cleaned_folders
         files:

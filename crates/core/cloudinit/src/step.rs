@@ -162,6 +162,15 @@ impl StepKind {
         self.filled_path().is_some_and(is_inside) || matches!(self, Self::Copy(copy) if copy.is_tree_named_by(watched))
     }
 
+    /// The unit that has to run before this command.
+    pub(crate) fn needed_unit(&self) -> Option<&String> {
+        match self {
+            Self::Ensure(ensure) => ensure.after.as_ref(),
+            Self::Reload(reload) => reload.after.as_ref(),
+            _ => None,
+        }
+    }
+
     /// Whether observing it runs a command of the user, which may be slow.
     pub fn has_test(&self) -> bool {
         matches!(self, Self::Ensure(_))

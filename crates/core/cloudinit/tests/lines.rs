@@ -83,3 +83,20 @@ proptest! {
         prop_assume!(check_rule(&rule(CASES[case].0), &text));
     }
 }
+
+#[test]
+fn lines_after_one_match_keep_their_order() {
+    let rules = rules("/a", "{ line: b, after: a }, { line: c, after: a }, { line: e, after: x }");
+    assert_eq!(apply(&rules, "a\nd\n", None).unwrap().0, "a\nb\nc\nd\ne\n");
+}
+
+#[test]
+fn a_line_with_groups_does_not_grow_and_is_never_added() {
+    let with = |word: &str| {
+        rules("/a", &format!(r"{{ match: '^options=(?<old>.*)', line: 'options=\g<old> {word}', groups: true }}"))
+    };
+    let (first, history) = apply(&with("quiet"), "options=ro\n", None).unwrap();
+    assert_eq!(apply(&with("quiet"), &first, Some(&history)).unwrap().0, "options=ro quiet\n");
+    assert_eq!(apply(&with("loud"), &first, Some(&history)).unwrap().0, "options=ro loud\n");
+    assert_eq!(apply(&with("quiet"), "other\n", None).unwrap().0, "other\n");
+}

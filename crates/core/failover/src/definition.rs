@@ -28,6 +28,9 @@ pub struct Definition {
     /// Whether a node that does not confirm its stop must be powered off before it starts elsewhere.
     #[serde(default, skip_serializing_if = "is_default")]
     pub power_fencing: bool,
+    /// Files and folders of its nodes that it follows, besides those that its program names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +76,9 @@ pub struct Options {
     pub check_failures: Option<u32>,
     /// Of a container: `SOURCE:TARGET[:OPTIONS]`.
     pub volumes: Vec<String>,
+    /// Counts the edits of the files that the service follows, so that each is an update of its program.
+    #[serde(skip_serializing_if = "is_default")]
+    pub files_revision: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,6 +189,7 @@ impl Definition {
             instances: None,
             watch_ms: None,
             power_fencing: false,
+            files: Vec::new(),
         }
     }
 

@@ -6,6 +6,7 @@
 mod catalog;
 mod definition;
 mod delay;
+mod followed_files;
 mod holder;
 mod member;
 mod message;

@@ -2,6 +2,7 @@
 //! caller reads the files and passes their contents.
 
 mod check;
+mod condition;
 mod copy_source;
 mod function;
 mod model;
@@ -11,6 +12,7 @@ mod scripts;
 mod systems;
 
 pub use check::ClusterNames;
+pub use condition::{is_named_condition, read_condition};
 pub use copy_source::{CopySource, is_program, path_below};
 pub use function::{Function, RoleFault};
 pub use model::{

@@ -106,7 +106,7 @@ pub enum Together {
 /// Settings that one condition switches on and off.
 #[derive(Debug, Clone)]
 pub struct Feature {
-    /// The name of a variable or of a named value.
+    /// The name of a variable or of a named value, or an expression.
     pub when: Spanned<String>,
     /// Its files and steps are not here, but among those of its role, each with this condition.
     pub content: Role,
@@ -129,6 +129,20 @@ impl Role {
             .chain(self.steps.iter().filter_map(|step| step.when.as_ref()));
         let own_files = files.filter(|when| self.features.iter().all(|feature| feature.when.span != when.span));
         features.chain(own_files).chain(self.shared_folders.iter().filter_map(|folder| folder.when.as_ref()))
+    }
+
+    /// Those of them that select ports or shared folders, which are needed before any node exists.
+    pub fn early_conditions(&self) -> impl Iterator<Item = &Spanned<String>> {
+        let features = self.features.iter().filter(|feature| feature.content.describes_machines());
+        features
+            .map(|feature| &feature.when)
+            .chain(self.shared_folders.iter().filter_map(|folder| folder.when.as_ref()))
+    }
+
+    fn describes_machines(&self) -> bool {
+        let keys =
+            [&self.without_login, &self.without_tls, &self.admit, &self.closes, &self.opens_access, &self.starts];
+        !self.ports.is_empty() || !self.port_vars.is_empty() || keys.iter().any(|key| key.is_some())
     }
 }
 
@@ -195,6 +209,8 @@ impl SecretForm {
 pub struct RecipeFile {
     pub path: Spanned<String>,
     pub content: FileContent,
+    /// For a `source` or `template` with expressions, what each name would give. `content` is then the template of that name.
+    pub choices: Option<BTreeMap<String, Vec<RecipeFile>>>,
     /// Whether it is written after packages and accounts, whoever owns it.
     pub is_deferred: bool,
     /// A list or mapping for whose items it is repeated; it may be a template.
@@ -204,6 +220,8 @@ pub struct RecipeFile {
     pub is_program: bool,
     /// Whether a content that looks like a mistake is meant.
     pub is_verbatim: bool,
+    /// Whether it is written only if it is missing.
+    pub is_once: bool,
     pub owner: Option<Tree>,
     /// A shell command that must accept the file; a scalar that may be a template.
     pub validate: Option<Tree>,
@@ -211,7 +229,7 @@ pub struct RecipeFile {
     pub changed_by_commands: bool,
     /// Whether it stays on a node on which its recipe holds data. `None`: only if it is private.
     pub needed_by_data: Option<bool>,
-    /// The variable or named value that switches it on.
+    /// The condition that switches it on.
     pub when: Option<Spanned<String>>,
 }
 

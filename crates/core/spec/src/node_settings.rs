@@ -3,7 +3,8 @@
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Node, Tree};
 
-pub const KEYS: [&str; 8] = ["repositories", "packages", "users", "filesystems", "files", "ensure", "units", "data"];
+pub const KEYS: [&str; 9] =
+    ["repositories", "packages", "users", "filesystems", "files", "ensure", "units", "reload", "data"];
 
 /// A mapping with only these keys; `None` if it would be empty.
 pub(crate) fn read(map: &mut MapReader<'_>) -> Option<Tree> {

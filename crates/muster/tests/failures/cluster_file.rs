@@ -31,7 +31,7 @@ macro_rules! backup_secrets {
 }
 
 /// Keys of a table that require other keys than the rest of it.
-const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 9] = [
+const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 11] = [
     (
         "`backup`",
         &["access_key", "secret_key", "region"],
@@ -44,11 +44,13 @@ const REQUIRED_INSTEAD: [(&str, &[&str], &[&str]); 9] = [
     ("`all.files.*`", &["git", "commit"], &["git: URL", "commit: ce013625030ba8dba906f756967f9e9ca394464a"]),
     ("`all.files.*.lines`", &["key", "value", "separator"], &["key: port", "value: 1"]),
     ("`all.packages`", &["url", "sha256"], &["name: tool", "url: URL", "sha256: SUM"]),
+    ("`all.files.*`", &["create"], &["lines: [text]"]),
+    ("`all.files.*.lines`", &["groups"], &["line: text", "match: old"]),
     ("`all.packages`", &["hold"], &["name: tool", "version: '1'"]),
 ];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 46] = [
+const PLACES: [KeyContext; 47] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -104,15 +106,24 @@ const PLACES: [KeyContext; 46] = [
     place("`groups.*.hosts`", "hosts: [{ @ }]", &["address: n1"]),
     place("`groups.*.worker`", "worker: { @ }", &[]),
     place("`groups.*.scale`", "scale: { @ }", &["by: queue", "max: 9"]),
-    place("`all`", "cluster: demo\ngroups: { web: {} }\nall: { @ }", &[]),
+    place("`all`", "cluster: demo\ngroups: { web: { files: { /etc/app.conf: text } } }\nall: { @ }", &[]),
     place("`all.files.*`", "files: { /etc/app.conf: { @ } }", &["content: text"]),
     place("`all.files.*.lines`", "files: { /etc/app.conf: { lines: [{ @ }] } }", &["line: text"]),
     place("`all.files.*.unpack`", "files: { /opt/app: { url: URL, sha256: SUM, unpack: { @ } } }", &[]),
     place("`all.repositories.*`", "repositories: { vendor: { @ } }", &["source: URL stable main", "key: URL"]),
     place("`all.packages`", "packages: [{ @ }]", &["name: tool"]),
     place("`all.filesystems.*`", "filesystems: { /data: { @ } }", &["device: /dev/sdb"]),
-    place("`all.ensure.*`", "units: { postgresql: {} }, ensure: { built: { @ } }", &["test: make -q", "command: make"]),
+    place(
+        "`all.ensure.*`",
+        "units: { postgresql: {}, wiki: {} }, ensure: { built: { @ } }",
+        &["test: make -q", "command: make"],
+    ),
     place("`all.units.*`", "units: { app: { @ } }", &[]),
+    place(
+        "`all.reload[]`",
+        "files: { /etc/aliases: text }, units: { postgresql: {} }, reload: [{ @ }]",
+        &["name: aliases", "files: [/etc/aliases]", "command: make"],
+    ),
     place("`all.data.*`", "data: { uploads: { @ } }", &["paths: /srv/uploads"]),
     place("`groups.*.publish`", "publish: { @ }", &["port: 80"]),
     place("`groups.*.mounts.*`", "mounts: { /srv/site: { @ } }", &["from: ./site"]),

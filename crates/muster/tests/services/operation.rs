@@ -139,3 +139,26 @@ fn two_nodes_that_prefer_availability_take_over_from_each_other() {
     lab.filter("n-2", &["input", "output"]);
     lab.until_says("service status", "it runs on several nodes").exits(1);
 }
+
+#[test]
+fn a_service_is_updated_with_the_files_that_it_follows() {
+    let lab = Lab::new();
+    let up = |script: &str, text: &str, other: &str| {
+        let files = format!("count: 1, files: {{ /srv/run: '{script}', /etc/text: {text}, /etc/other: {other} }}");
+        lab.describe(&files, "services: { site: { command: [sh, /srv/run], files: [/etc/text], watch: 2s } }");
+        lab.muster("up --yes")
+    };
+    let good = "cat /etc/text >>/tmp/starts; exec sleep 9999";
+    let starts = || lab.shell("n-1", "cat /tmp/starts").success().stdout.trim().to_owned();
+    up(good, "a", "a").success();
+    up(good, "a", "b").success();
+    assert_says(&up(good, "b", "b").success(), "files that it follows change");
+    assert_eq!(starts(), "ab");
+    lab.muster("plan --detailed-exitcode").success();
+
+    let failed = up("exit 7", "c", "b");
+    assert_ne!(failed.code, 0, "{failed}");
+    assert_eq!(starts(), "abb", "the former files return, and the service starts with them");
+    up(good, "b", "b").success();
+    assert_eq!(starts(), "abb");
+}

@@ -24,6 +24,7 @@ use super::from_recipe::label::label;
 use super::load::HostValues;
 use super::render::derived::use_secret;
 use super::render::variables::LateVariables;
+use super::render::variables::bare_names::look_up;
 use super::{Member, Members, NodeValues, functions};
 use crate::sections::networks::Networks;
 
@@ -593,7 +594,11 @@ impl Object for Scope {
             "nodes" => Some(list(&self.view.nodes)),
             "let" => Some(self.named_values.clone()),
             "system" => self.system(),
-            _ => functions::find(key, self),
+            _ => functions::find(key, self)
+                .or_else(|| look_up(&self.get_value_by_str("vars")?, key))
+                .or_else(|| look_up(&self.named_values, key))
+                // With Ansible's text, a file that is taken over stays the same.
+                .or_else(|| (key == "ansible_managed").then(|| Value::from("Ansible managed"))),
         }
     }
 

@@ -4,6 +4,7 @@ mod compile {
     mod any;
     mod bad;
     mod common;
+    mod conditions;
     mod converted;
     mod copies;
     mod good;

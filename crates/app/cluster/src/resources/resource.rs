@@ -56,6 +56,8 @@ pub(crate) struct PlanInputs<'a, 'p> {
     /// The addresses that existing nodes get in the run.
     pub(crate) moved: BTreeMap<NodeName, Vec<IpAddr>>,
     pub(crate) other_addresses: BTreeMap<NodeName, OtherAddresses>,
+    /// The files, trees and folders of software that change on existing nodes.
+    pub(crate) changed_paths: BTreeMap<NodeName, BTreeSet<String>>,
     /// The file of the last `up`; `None` for a new cluster.
     pub(crate) applied: Option<&'p Compiled>,
 }

@@ -7,6 +7,7 @@
 mod adoption;
 mod client;
 pub mod fencing;
+mod followed_files;
 mod last_round;
 mod orders;
 mod plan;

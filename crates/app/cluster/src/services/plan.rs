@@ -17,7 +17,7 @@ use super::last_round::LastRound;
 use super::planned::interruption;
 use super::resolve::Nodes;
 use super::rollout::RunningServices;
-use super::{FailoverTime, ServiceClient, exist, losses};
+use super::{FailoverTime, ServiceClient, exist, followed_files, losses};
 use crate::context::Context;
 use crate::open::Opened;
 
@@ -26,6 +26,8 @@ use crate::open::Opened;
 pub struct ServicePlan {
     pub(crate) changes: Vec<ResourceChange>,
     pub(super) edits: Edits,
+    /// The entries that are updated because files change which they follow.
+    pub(super) with_new_files: BTreeSet<String>,
     pub(super) last: LastRound,
     pub(crate) running: RunningServices,
     pub failover: FailoverTime,
@@ -73,8 +75,9 @@ impl ServicePlan {
         compiled: &Compiled,
         plan: &Plan,
         extent: Extent,
+        changed_paths: &BTreeMap<NodeName, BTreeSet<String>>,
     ) -> Result<Self, Failure> {
-        let Definitions(wanted) = compiled.spec.section();
+        let Definitions(mut wanted) = compiled.spec.section();
         let catalog = client.as_ref().and_then(|client| client.catalog.as_ref());
         let mut known = catalog.map(|catalog| catalog.services.clone()).unwrap_or_default();
         let staying = plan.actions().iter().filter(|action| action.verb != Verb::Remove);
@@ -83,6 +86,7 @@ impl ServicePlan {
         let mut planned = Self {
             changes: Vec::new(),
             edits: BTreeMap::new(),
+            with_new_files: BTreeSet::new(),
             last: LastRound::default(),
             running: RunningServices::default(),
             failover,
@@ -90,7 +94,9 @@ impl ServicePlan {
         if extent == Extent::Nodes {
             planned.add_copies(&mut known, &nodes);
         } else {
+            planned.with_new_files = followed_files::revise(&mut wanted, &known, changed_paths);
             planned.add_edits(&wanted, &known, &nodes)?;
+            planned.with_new_files.retain(|name| matches!(planned.edits.get(name), Some(Some(_))));
         }
         let unedited: Vec<_> = known.iter().filter(|(name, _)| !planned.edits.contains_key(*name)).collect();
         planned.changes.extend(unedited.iter().filter_map(|(name, service)| placement(name, service, &nodes)));
@@ -119,7 +125,8 @@ impl ServicePlan {
         context: &Context,
     ) -> Vec<ResourceChange> {
         let seen = ServiceObservation::new(opened, compiled, Extent::Nodes, context).await;
-        let planned = seen.and_then(|seen| seen.map(|seen| Self::new(seen, compiled, plan, Extent::Nodes)).transpose());
+        let new = |seen| Self::new(seen, compiled, plan, Extent::Nodes, &BTreeMap::new());
+        let planned = seen.and_then(|seen| seen.map(new).transpose());
         let planned = planned.map_err(|failure| super::warn(Err(failure), context));
         planned.ok().flatten().map(|planned| planned.changes).unwrap_or_default()
     }
@@ -240,6 +247,9 @@ fn edit(name: &str, known: Option<&Service>, definition: &Definition) -> Option<
         }
         EditReason::New => "new in the file",
         EditReason::UnfinishedUpdate => "an earlier update has not finished; it is restarted",
+        EditReason::Program if known?.definition.program.differs_only_in_files(&definition.program) => {
+            "files that it follows change; it is restarted"
+        }
         EditReason::Program => "its definition changed; it is restarted",
         EditReason::Rules => "its rules changed; it may move",
         EditReason::Settings => "settings changed that need no restart",

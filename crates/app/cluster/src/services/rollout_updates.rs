@@ -42,9 +42,13 @@ impl RolloutUpdates<'_> {
             self.restore(&mut client, name).await?;
         }
         for name in running {
-            if client.service(&name)?.definition != self.entries[&name].former {
+            let service = client.service(&name)?;
+            if service.definition != self.entries[&name].former {
                 self.restore(&mut client, &name).await?;
                 client.wait_until_running(&BTreeSet::from([name]), &BTreeSet::new()).await?;
+            } else if service.previous.as_ref() == Some(&service.definition) {
+                // Its update had only been announced.
+                client.edit(&name, |service, _| service.previous = None).await?;
             }
         }
         client.wait_until_running(&down, &BTreeSet::new()).await

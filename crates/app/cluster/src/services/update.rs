@@ -120,6 +120,12 @@ impl ServiceClient<'_> {
             return self.edit(name, |service, _| service.previous = None).await;
         };
         self.quote_output(name).await;
+        // The former program would read the same files, which only a revert of the nodes takes back.
+        if self.service(name)?.healthy_program().differs_only_in_files(&definition.program) {
+            let message = format!("{name} fails with its new files: {}", failure.message());
+            let hint = "correct them and run `muster up` again, or run `muster rollback`";
+            return Err(Failure::new(message, hint, ExitStatus::FAILED));
+        }
         self.context.reporter.notice(&format!("{}; rolling back", failure.message()));
         self.roll_back(name).await?;
         let hint = format!("`muster service logs {name}` shows its output; correct the file and run `muster up` again");

@@ -58,14 +58,22 @@ fn variables(text: &str, environment: &Environment<'_>, has_members: bool) -> Op
 }
 
 impl Names {
-    pub(super) fn in_variable(&self, text: &str, environment: &Environment<'_>) -> VariableText {
+    /// `is_variable` accepts the names that stand for other variables.
+    pub(super) fn in_variable(
+        &self,
+        text: &str,
+        is_variable: &dyn Fn(&str) -> bool,
+        environment: &Environment<'_>,
+    ) -> VariableText {
         let parsed = variables(text, environment, false);
         let is_named = tags(text).iter().any(|tag| tag.kind != Kind::Comment && self.is_named(tag.code(text)));
         let Some(used) = parsed else { return if is_named { VariableText::Invalid } else { VariableText::Theirs } };
 
         // Ansible has `groups`, too.
-        let is_named = is_named && used.iter().any(|name| name != "groups");
-        let is_ours = |name: &str| is_named && (self.others.contains(&name) || self.texts.contains(&name));
+        let is_named =
+            is_named && used.iter().any(|name| name != "groups") || used.iter().any(|name| is_variable(name));
+        let is_ours =
+            |name: &str| is_named && (self.others.contains(&name) || self.texts.contains(&name) || is_variable(name));
         let unknown =
             used.into_iter().filter(|name| !is_ours(name) && environment.globals().all(|(known, _)| known != name));
         match unknown.min() {

@@ -8,10 +8,14 @@ mod code;
 mod depth;
 mod fault;
 mod foreign;
+mod idioms;
 pub mod jinja;
 mod layout;
 mod migrations;
+mod mutable;
 mod numbers;
+mod operands;
+mod python;
 mod quote;
 pub mod recording;
 mod tags;
@@ -113,7 +117,8 @@ struct Reader<'a> {
     sources: &'a SourceMap,
     /// Set if the tree may contain templates of other programs.
     names: Option<&'a Names>,
-    is_variable: bool,
+    /// Set for the value of a variable. It accepts the names that stand for other variables.
+    siblings: Option<&'a dyn Fn(&str) -> bool>,
     diagnostics: Vec<Diagnostic>,
 }
 
@@ -142,9 +147,10 @@ fn new_environment(syntax: Option<SyntaxConfig>, configure: Configure) -> Enviro
         }
     });
     environment.add_function("fail", fault::refuse);
-    environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
     environment.add_filter("python", |value: &Value| jinja::printed(value));
+    idioms::add(&mut environment);
     numbers::add(&mut environment);
+    python::add(&mut environment);
     quote::add(&mut environment);
     configure(&mut environment);
     environment
@@ -158,7 +164,7 @@ impl Templates {
 
     /// Parses every template of a tree.
     pub fn prepare(&mut self, tree: &Tree, sources: &SourceMap) -> Result<Prepared, Vec<Diagnostic>> {
-        let mut reader = Reader { sources, names: None, is_variable: false, diagnostics: Vec::new() };
+        let mut reader = Reader { sources, names: None, siblings: None, diagnostics: Vec::new() };
         let part = self.part(tree, &mut reader);
         let Reader { diagnostics, .. } = reader;
         if diagnostics.is_empty() { Ok(Prepared { part, tree: tree.clone() }) } else { Err(diagnostics) }
@@ -173,7 +179,7 @@ impl Templates {
         sources: &SourceMap,
         out: &mut Vec<Diagnostic>,
     ) -> Option<Prepared> {
-        let mut reader = Reader { sources, names: Some(names), is_variable: false, diagnostics: Vec::new() };
+        let mut reader = Reader { sources, names: Some(names), siblings: None, diagnostics: Vec::new() };
         let part = self.part(tree, &mut reader);
         let is_good = !reader.diagnostics.iter().any(Diagnostic::is_error);
         out.append(&mut reader.diagnostics);
@@ -184,12 +190,12 @@ impl Templates {
     pub fn prepare_variable(
         &mut self,
         tree: &Tree,
-        names: &Names,
+        (names, is_sibling): (&Names, &dyn Fn(&str) -> bool),
         sources: &SourceMap,
         out: &mut Vec<Diagnostic>,
     ) -> Option<Prepared> {
         let before = self.prepared;
-        let mut reader = Reader { sources, names: Some(names), is_variable: true, diagnostics: Vec::new() };
+        let mut reader = Reader { sources, names: Some(names), siblings: Some(is_sibling), diagnostics: Vec::new() };
         let part = self.part(tree, &mut reader);
         out.append(&mut reader.diagnostics);
         (self.prepared > before).then(|| Prepared { part, tree: tree.clone() })
@@ -220,14 +226,22 @@ impl Templates {
 
     fn leaf(&mut self, tree: &Tree, reader: &mut Reader<'_>) -> Option<Leaf> {
         let Node::Scalar(Scalar { text, style }) = &tree.node else { return None };
-        let is_ours = if reader.is_variable { Self::is_ours_in_variable } else { Self::is_ours };
-        if reader.names.is_some_and(|names| !is_ours(self, tree, text, names, &mut reader.diagnostics)) {
+        let is_ours = match (reader.names, reader.siblings) {
+            (None, _) => true,
+            (Some(names), None) => self.is_ours(tree, text, names, &mut reader.diagnostics),
+            (Some(names), Some(is_sibling)) => is_ours_in_variable(
+                tree,
+                names.in_variable(text, is_sibling, &self.environment),
+                &mut reader.diagnostics,
+            ),
+        };
+        if !is_ours {
             return None;
         }
         let template = format!("t{}", self.prepared);
         self.prepared += 1;
         // A long condition is written below `>`, and its line break would make it a text that is always true.
-        let is_folded = reader.is_variable && is_whole_expression(text.trim_end());
+        let is_folded = reader.siblings.is_some() && is_whole_expression(text.trim_end());
         let text = if is_folded { text.trim_end() } else { text };
         let source = tags::source(text);
         let add = || self.environment.add_template_owned(template.clone(), source.text.clone());
@@ -238,24 +252,6 @@ impl Templates {
         }
         let whole = is_folded || *style == Style::Quoted && is_whole_expression(text);
         Some(Leaf { template, source, tree: tree.clone(), whole })
-    }
-
-    fn is_ours_in_variable(&self, tree: &Tree, text: &str, names: &Names, out: &mut Vec<Diagnostic>) -> bool {
-        const RAW: &str = "enclose what is for another program in `{% raw %}` and `{% endraw %}`";
-        let (message, hint) = match names.in_variable(text, &self.environment) {
-            VariableText::Ours => return true,
-            VariableText::Theirs => return false,
-            VariableText::Unknown(name) => (
-                format!("`{name}` does not clearly refer to Muster, so this value is not rendered"),
-                format!("write `vars.{name}` or `secrets.{name}`; {RAW}"),
-            ),
-            VariableText::Invalid => (
-                "this value refers to Muster, but is no valid template, so it is not rendered".to_owned(),
-                RAW.to_owned(),
-            ),
-        };
-        out.push(Diagnostic::warning(codes::TEMPLATE_OWNER, message, hint).at(tree.span, "left unchanged"));
-        false
     }
 
     fn is_ours(&self, tree: &Tree, text: &str, names: &Names, out: &mut Vec<Diagnostic>) -> bool {
@@ -359,6 +355,23 @@ impl Templates {
             }
         }
     }
+}
+
+fn is_ours_in_variable(tree: &Tree, text: VariableText, out: &mut Vec<Diagnostic>) -> bool {
+    const RAW: &str = "enclose what is for another program in `{% raw %}` and `{% endraw %}`";
+    let (message, hint) = match text {
+        VariableText::Ours => return true,
+        VariableText::Theirs => return false,
+        VariableText::Unknown(name) => (
+            format!("`{name}` does not clearly refer to Muster, so this value is not rendered"),
+            format!("write `vars.{name}` or `secrets.{name}`; {RAW}"),
+        ),
+        VariableText::Invalid => {
+            ("this value refers to Muster, but is no valid template, so it is not rendered".to_owned(), RAW.to_owned())
+        }
+    };
+    out.push(Diagnostic::warning(codes::TEMPLATE_OWNER, message, hint).at(tree.span, "left unchanged"));
+    false
 }
 
 /// Collects the output of a template, up to the limit.

@@ -7,25 +7,15 @@ use std::collections::BTreeSet;
 use minijinja::value::{Kwargs, Value, ValueKind};
 use minijinja::{Environment, Error};
 
-use super::code::{is_name, tokens};
+use super::operands::{Addition, Token, operand};
 use super::value::number;
 
 /// Inserted after operands, and before filters that work on numbers.
 const OPERAND: &str = "|_number";
 const LIST: &str = "|_numbers";
 
-/// Code that is inserted into a tag for the engine and is not in the template.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Addition {
-    pub(super) at: usize,
-    pub(super) text: &'static str,
-}
-
 /// Filters that work on numbers.
 const NUMERIC: [&str; 8] = ["abs", "filesizeformat", "float", "int", "max", "min", "round", "sum"];
-
-/// Keywords after which a sign belongs to the number.
-const KEYWORDS: [&str; 12] = ["and", "elif", "else", "for", "if", "in", "is", "not", "or", "recursive", "set", "with"];
 
 pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter(&OPERAND[1..], |value: &Value| number(value).unwrap_or_else(|| value.clone()));
@@ -65,57 +55,24 @@ fn converted(value: &Value, mappings: bool) -> Value {
     }
 }
 
-/// A token that is not white space, and its offset.
-#[derive(Debug, Clone, Copy)]
-struct Token<'t> {
-    at: usize,
-    text: &'t str,
-}
-
-impl Token<'_> {
-    fn end(&self) -> usize {
-        self.at + self.text.len()
-    }
-
-    fn is_text(&self) -> bool {
-        self.text.starts_with(['"', '\''])
-    }
-
-    fn is_operand_end(&self) -> bool {
-        let is_word = is_name(self.text) && !KEYWORDS.contains(&self.text);
-        is_word
-            || self.is_text()
-            || self.text.starts_with(|c: char| c.is_ascii_digit())
-            || matches!(self.text, ")" | "]")
-    }
-}
-
-/// The insertions for the code of a tag, in ascending order: after each value that may be such a number and is used as one.
-pub(super) fn additions(code: &str) -> Vec<Addition> {
-    let mut at = 0;
-    let mut all = Vec::new();
-    for text in tokens(code) {
-        if !text.trim().is_empty() {
-            all.push(Token { at, text });
-        }
-        at += text.len();
-    }
+/// The insertions after each value that may be such a number and is used as one, in ascending order.
+pub(super) fn additions(all: &[Token<'_>]) -> Vec<Addition> {
     let mut places = BTreeSet::new();
     let mut index = 1;
     while index < all.len() {
-        let length = operator(&all, index);
+        let length = operator(all, index);
         let left = all[index - 1];
         if length > 0 && left.is_operand_end() {
-            if let Some(right) = operand(&all, index + length)
+            if let Some(right) = operand(all, index + length)
                 && !left.is_text()
                 && !all[right.0].is_text()
             {
                 let ends = [left, all[right.1]];
                 let ends = ends.iter().filter(|end| !end.text.starts_with(char::is_numeric));
-                places.extend(ends.map(|end| Addition { at: end.end(), text: OPERAND }));
+                places.extend(ends.map(|end| Addition::at(end.end(), OPERAND)));
             }
         } else if all[index].text == "|" && all.get(index + 1).is_some_and(|name| NUMERIC.contains(&name.text)) {
-            places.insert(Addition { at: left.end(), text: LIST });
+            places.insert(Addition::at(left.end(), LIST));
         }
         index += length.max(1);
     }
@@ -131,36 +88,6 @@ fn operator(all: &[Token<'_>], index: usize) -> usize {
         ("+" | "-" | "*" | "/" | "%" | "<" | ">", _) if index + 1 < all.len() => 1,
         _ => 0,
     }
-}
-
-/// The first and the last token of the operand that begins at an index, including its filters.
-fn operand(all: &[Token<'_>], mut index: usize) -> Option<(usize, usize)> {
-    while matches!(all.get(index)?.text, "-" | "+" | "not") {
-        index += 1;
-    }
-    let first = index;
-    loop {
-        if matches!(all[index].text, "(" | "[" | "{") {
-            index = closing(all, index)?;
-        }
-        match all.get(index + 1).map(|next| next.text) {
-            Some("(" | "[") => index += 1,
-            Some("." | "|") if index + 2 < all.len() => index += 2,
-            _ => return Some((first, index)),
-        }
-    }
-}
-
-fn closing(all: &[Token<'_>], open: usize) -> Option<usize> {
-    let mut depth = 0_usize;
-    all.iter().enumerate().skip(open).find_map(|(index, token)| {
-        match token.text {
-            "(" | "[" | "{" => depth += 1,
-            ")" | "]" | "}" => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        (depth == 0).then_some(index)
-    })
 }
 
 #[cfg(test)]
@@ -181,7 +108,7 @@ mod tests {
             ("a.b-c", "a.b#-c#"),
         ] {
             let mut shown = code.to_owned();
-            additions(code).iter().rev().for_each(|added| shown.insert(added.at, '#'));
+            additions(&Token::all(code)).iter().rev().for_each(|added| shown.insert(added.at, '#'));
             assert_eq!(shown, marked, "{code}");
         }
     }

@@ -4,11 +4,14 @@
 //! for a tag. Lines with nothing but blocks and comments are removed: their white space moves into the tags. The code in the
 //! tags keeps its offsets, so the engine's errors point to the right places.
 
+use std::collections::BTreeSet;
+
 use minijinja::syntax::SyntaxConfig;
 
 use super::code::{code, first_word, raw_end};
 use super::depth::{self, Delimiters};
-use super::numbers::{self, Addition};
+use super::operands::{Addition, Token};
+use super::{idioms, numbers};
 
 /// Keywords that may follow `{%` without a space. Anything else, as in `printf '{%s}'`, is text.
 const STATEMENTS: [&str; 29] = [
@@ -170,6 +173,8 @@ pub(super) fn source(text: &str) -> Source {
     let moved = moved(text, &tags);
     let mut out = Source { text: String::with_capacity(text.len() + 16), added: Vec::new() };
     let mut from = 0;
+    let with_calls = tags.iter().map(|tag| tag.code(text)).filter(|code| code.contains('('));
+    let changed: BTreeSet<&str> = with_calls.flat_map(|code| idioms::changed_names(&Token::all(code))).collect();
     for (tag, Moved { before, behind }) in tags.iter().zip(moved) {
         out.text.push_str(&text[from..tag.start - before]);
         let (open, close) = marks(tag.kind);
@@ -181,13 +186,15 @@ pub(super) fn source(text: &str) -> Source {
         out.text.push_str(&text[tag.start - before..tag.start]);
         let code = &code[sign..];
         let is_calculated = tag.kind != Kind::Comment && !depth::is_too_deep(code);
-        let additions = if is_calculated { numbers::additions(code) } else { Vec::new() };
+        let tokens = if is_calculated { Token::all(code) } else { Vec::new() };
+        let mut additions = [numbers::additions(&tokens), idioms::additions(&tokens, &changed)].concat();
+        additions.sort_by_key(|addition| addition.at);
         let mut done = 0;
-        for Addition { at, text } in additions {
-            out.text.push_str(&code[done..at]);
-            out.added.push((out.text.len(), text.len()));
+        for Addition { at, text, replaced } in additions {
+            out.text.push_str(&code[done..at.max(done)]);
+            out.added.push((out.text.len(), text.len() - replaced));
             out.text.push_str(text);
-            done = at;
+            done = done.max(at + replaced);
         }
         out.text.push_str(&code[done..]);
         out.text.push_str(&text[tag.end..tag.end + behind]);

@@ -17,7 +17,7 @@ pub use commands::EditedCommands;
 pub use hazards::Hazard;
 pub use summary::{Found, UsedHost, describe_copy};
 
-use crate::{Change, CloudConfig, Copied, Document, Effect, Step, StepHash, StepId, StepKind, diff, items};
+use crate::{Change, CloudConfig, Copied, Document, Effect, Purpose, Step, StepHash, StepId, StepKind, diff, items};
 
 /// The last document that a machine has completed.
 #[derive(Debug, Clone, Copy)]
@@ -105,6 +105,12 @@ impl NodeEdit {
     /// The steps of the applied document that are removed or changed.
     pub fn gone_steps(&self) -> impl Iterator<Item = &Step> {
         self.applied_steps().iter().filter(|step| self.gone.contains(&step.id))
+    }
+
+    /// The files, trees and folders of software that the edit writes anew, or that leave.
+    pub fn changed_paths(&self) -> BTreeSet<String> {
+        let steps = self.changed_steps().chain(self.gone_steps()).filter(|step| step.purpose() != Purpose::Folder);
+        steps.filter_map(|step| step.kind.place()).cloned().collect()
     }
 
     /// The steps to which a revert returns: the applied ones without the ended access. `None` if they are unchanged.

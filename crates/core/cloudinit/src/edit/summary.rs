@@ -120,6 +120,7 @@ impl Wording<'_> {
     fn replacement(&self, step: &Step) -> Option<String> {
         match &step.kind {
             _ if self.found(step) != Some(Found::Different) => None,
+            StepKind::File(file) if file.is_once => None,
             StepKind::File(file) if file.append => Some(format!("appends to {}", file.path)),
             StepKind::File(file) => Some(format!("replaces {}", file.path)),
             // A notice of the host counts the files that a tree replaces.

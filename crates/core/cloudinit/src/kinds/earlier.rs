@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::StepKind;
 use crate::content::{Content, FileSum};
 use crate::fingerprint::{Fingerprint, StepHash};
 use crate::step::Step;
+use crate::{Owner, StepKind};
 
 /// The steps of a document so far.
 #[derive(Default)]
@@ -59,6 +59,23 @@ impl Earlier {
         let below = self.places.range((prefix.clone(), 0)..).take_while(|(place, _)| place.starts_with(&prefix));
         let above = Path::new(path).ancestors().filter_map(Path::to_str).flat_map(|above| self.at(above));
         below.map(|(_, at)| *at).chain(above).collect()
+    }
+
+    /// Whether a unit or reload with this entry in `files` watches any step.
+    pub(crate) fn has_named(&self, path: &str) -> bool {
+        self.around(path).into_iter().any(|at| self.steps[at].kind.is_named_by(path))
+    }
+
+    /// The owner of the nearest checkout, download, tree or folder at or above a path that names one.
+    pub(crate) fn owner_at(&self, path: &str) -> Option<Owner> {
+        let mut above = Path::new(path).ancestors().filter_map(Path::to_str).flat_map(|above| self.at(above));
+        above.find_map(|at| match &self.steps[at].kind {
+            StepKind::Checkout(checkout) => checkout.0.owner.clone(),
+            StepKind::Download(download) => download.owner.clone(),
+            StepKind::Copy(copy) => copy.owner.clone(),
+            StepKind::Folder(folder) => folder.0.owner.clone(),
+            _ => None,
+        })
     }
 
     pub(crate) fn folders_around(&self, path: &str) -> Vec<String> {

@@ -35,6 +35,8 @@ pub struct Ensure {
     pub variables: BTreeMap<String, Redacted<String>>,
     /// The full name of the unit that has to be started first.
     pub after: Option<String>,
+    /// The full name of the unit that waits for it.
+    pub before: Option<String>,
     /// Whether it runs before packages are installed, which may start their servers at once.
     pub is_before_packages: bool,
     /// Of the command.
@@ -99,7 +101,7 @@ impl Declared for Ensure {
 }
 
 impl Listed for Ensure {
-    const KEYS: &[&str] = &["test", "command", "undo", "user", "env", "after", "before_packages", "timeout"];
+    const KEYS: &[&str] = &["test", "command", "undo", "user", "env", "after", "before", "before_packages", "timeout"];
     const CLASS: Class = Class::Converge;
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -117,6 +119,7 @@ impl Listed for Ensure {
             user: fields.optional_text(tree, "user"),
             variables: variables(fields, tree),
             after: fields.optional_text(tree, "after").map(|name| full_unit_name(&name)),
+            before: fields.optional_text(tree, "before").map(|name| full_unit_name(&name)),
             is_before_packages: fields.flag(tree, "before_packages", false),
             timeout: entry.timeout,
             test: test?,

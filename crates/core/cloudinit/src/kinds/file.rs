@@ -26,6 +26,8 @@ pub struct FileStep {
     pub path: String,
     pub content: Vec<u8>,
     pub append: bool,
+    /// Whether it is written only if it is missing. What exists is left alone, also its mode and owner.
+    pub is_once: bool,
     /// Permission bits; `None` means 0644, or unchanged for a file that is appended to or that an existing host has.
     pub mode: Option<u32>,
     /// The mode that a file with a secret gets if it has no `mode`; see [`FileStep::mode_if_private`].
@@ -51,6 +53,9 @@ impl fmt::Debug for FileStep {
             .field("content", &String::from_utf8_lossy(&self.content))
             .field("append", &self.append)
             .field("mode", &self.mode.map(|mode| format!("{mode:04o}")));
+        if self.is_once {
+            fields.field("is_once", &true);
+        }
         if let Some(mode) = self.private_mode {
             fields.field("private_mode", &format!("{mode:04o}"));
         }
@@ -62,15 +67,27 @@ impl FileStep {
     /// The key of `write_files` by which the compiler says that `permissions` is the `private_mode`.
     pub const PRIVATE_KEY: &str = "has_secret";
 
+    /// The key for `is_once`, and the value of the item of such a file.
+    pub const ONCE: &str = "once";
+
     /// A whole file with the default mode and owner.
     pub fn plain(path: String, content: impl Into<Vec<u8>>) -> Self {
         let content = content.into();
-        Self { path, content, append: false, mode: None, private_mode: None, owner: None, followed: Followed::No }
+        Self {
+            path,
+            content,
+            append: false,
+            is_once: false,
+            mode: None,
+            private_mode: None,
+            owner: None,
+            followed: Followed::No,
+        }
     }
 
     /// Whether it decides the whole file, as a copy with the same content, mode and owner would.
     pub fn is_plain_and_whole(&self) -> bool {
-        !self.append && self.private_mode.is_none() && self.followed != Followed::ByWrite
+        !self.append && !self.is_once && self.private_mode.is_none() && self.followed != Followed::ByWrite
     }
 
     /// The mode that it has on a node without such a file. `None` means the default.
@@ -100,6 +117,9 @@ impl FileStep {
 impl Declared for FileStep {
     /// Leaves out whether later steps write to the same file: that does not change what this step does.
     fn hash(&self) -> StepHash {
+        if self.is_once {
+            return Fingerprint::new("file once").text("path", &self.path).finish();
+        }
         let mode = self.mode.map(|mode| format!("{mode:o}"));
         let print = Fingerprint::new("file")
             .text("path", &self.path)
@@ -122,7 +142,8 @@ impl Declared for FileStep {
         } else {
             Item::File(path.clone())
         };
-        let mut items = vec![content];
+        let content = (content, self.is_once.then(|| Self::ONCE.to_owned()));
+        let mut items = Vec::new();
         items.extend(self.new_mode().map(|_| Item::Mode(path.clone())));
         let Owner { user, group } = self.owner.clone().unwrap_or(Owner { user: None, group: None });
         items.push(Item::Owner { path: path.clone(), user, group });
@@ -132,7 +153,7 @@ impl Declared for FileStep {
         let script = path.strip_prefix(REMOVAL_SCRIPTS).map(|name| {
             (Item::Reload(format!("on_remove[{name}]")), Some(String::from_utf8_lossy(&self.content).into_owned()))
         });
-        items.into_iter().map(|item| (item, None)).chain(script).collect()
+        [content].into_iter().chain(items.into_iter().map(|item| (item, None))).chain(script).collect()
     }
 
     fn access(&self) -> Vec<Entry> {

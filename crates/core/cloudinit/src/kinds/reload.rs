@@ -12,6 +12,7 @@ use crate::effect::{Item, Items};
 use crate::fields::{Fields, present};
 use crate::fingerprint::Fingerprint;
 use crate::kinds::earlier::{Earlier, WatchedFiles};
+use crate::kinds::unit::full_unit_name;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Reaction, Watcher};
 use crate::read::shell;
 use crate::step::{Class, Step, StepHash};
@@ -47,6 +48,10 @@ pub struct Reload {
     /// Whether it also runs after it has left together with its files.
     pub runs_on_removal: bool,
     pub watching: WatchedFiles,
+    /// The full name of the unit that has to be started or restarted first.
+    pub after: Option<String>,
+    /// The units that share files with it, and that it does not need. They restart after it.
+    pub precedes: Vec<String>,
 }
 
 impl Reload {
@@ -60,7 +65,16 @@ impl Reload {
             installed: Vec::new(),
             runs_on_removal: false,
             watching: WatchedFiles::default(),
+            after: None,
+            precedes: Vec::new(),
         }
+    }
+
+    /// Whether it talks to this unit, which must then be running.
+    pub(crate) fn needs(&self, unit: &str) -> bool {
+        let stem = unit.split(['.', '@']).next().unwrap_or(unit);
+        let orders_unit = |line: &str| line.split_once("systemctl ").is_some_and(|(_, rest)| rest.contains(stem));
+        self.after.as_deref() == Some(unit) || only_reloads(&self.text) || self.text.lines().any(orders_unit)
     }
 
     /// Whether both would do the same with the same files.
@@ -72,11 +86,14 @@ impl Reload {
 impl fmt::Debug for Reload {
     /// Leaves out the sums, which only repeat what `watched` says.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { files, text, timeout, watched, installed, runs_on_removal, watching } = self;
+        let Self { files, text, timeout, watched, installed, runs_on_removal, watching, after, precedes } = self;
         let mut fields = f.debug_struct("Reload");
         fields.field("files", files).field("text", text).field("timeout", timeout).field("watched", watched);
         if !watching.trees.is_empty() {
             fields.field("trees", &watching.trees);
+        }
+        if after.is_some() || !precedes.is_empty() {
+            fields.field("after", after).field("precedes", precedes);
         }
         fields.field("installed", installed).field("runs_on_removal", runs_on_removal).finish()
     }
@@ -109,7 +126,7 @@ impl Declared for Reload {
 }
 
 impl Listed for Reload {
-    const KEYS: &[&str] = &["files", "command", "timeout", "undo", "on_remove"];
+    const KEYS: &[&str] = &["files", "command", "timeout", "undo", "on_remove", "after"];
     const CLASS: Class = Class::Once { rerun: true };
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -132,7 +149,8 @@ impl Listed for Reload {
             return None;
         };
         let text = shell(fields, "command", command).filter(|text| is_command(fields, command, text))?;
-        Some(Self { timeout, runs_on_removal, ..Self::of_files(files, text) })
+        let after = fields.optional_text(tree, "after").map(|name| full_unit_name(&name));
+        Some(Self { timeout, runs_on_removal, after, ..Self::of_files(files, text) })
     }
 
     fn position(&self) -> Position {

@@ -35,6 +35,10 @@ pub struct Unit {
     pub before: Vec<String>,
     /// Absolute and sorted.
     pub files: Vec<String>,
+    /// The same as the document has them, with folders. A command that changes anything there restarts the unit.
+    pub named: Vec<String>,
+    /// Those of them that no step fills.
+    pub unwritten: Vec<String>,
     /// The ids of the steps that install its software.
     pub software: Vec<String>,
     pub timeout: Option<Duration>,
@@ -195,6 +199,8 @@ impl Listed for Unit {
             reloads: fields.choice(tree, "on_change", &[("restart", false), ("reload", true)]),
             before: if before.trim().is_empty() { Vec::new() } else { vec![before] },
             files,
+            named: Vec::new(),
+            unwritten: Vec::new(),
             software: fields.lines(tree, "software").lines().map(str::to_owned).collect(),
             timeout,
             unit_files: Vec::new(),
@@ -217,6 +223,8 @@ impl Listed for Unit {
     }
 
     fn link(&mut self, earlier: &Earlier) {
+        self.named.clone_from(&self.files);
+        self.unwritten = self.files.iter().filter(|path| !earlier.has_named(path)).cloned().collect();
         let named = earlier.expand(&mut self.files, &mut self.watching);
         self.software.extend(named.into_iter().map(|step| step.id.to_string()));
         self.unit_files = earlier.files_in(UNIT_FILES);

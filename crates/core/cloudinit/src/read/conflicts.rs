@@ -1,20 +1,17 @@
 //! Reports steps of the list that could never hold together with another step.
 
+use std::collections::BTreeSet;
+
 use muster_doc::Tree;
 
 use crate::draft::{Draft, Drafts};
 use crate::fields::Fields;
-use crate::kinds::{Position, StepKind};
-use crate::{Attributes, DownloadForm, Folder};
+use crate::kinds::StepKind;
+use crate::{Attributes, DownloadForm, Ensure, Folder};
 
 /// `place` is the entry of `draft`, which is among `all`.
 pub(super) fn check(fields: &mut Fields, place: &Tree, draft: &Draft, all: &Drafts<'_>) {
-    if let Position::After(id) = draft.kind.position()
-        && !all.by_name.contains_key(id.as_str())
-    {
-        let message = format!("{} comes after {id}, which the group does not have", draft.name);
-        fields.unsuitable(place, message, "add the unit to `units`, which starts it");
-    }
+    check_units(fields, place, draft, all);
     let others = match &draft.kind {
         StepKind::AbsentPackage(_) => all.all.as_slice(),
         StepKind::Attributes(attributes) => all.at(&attributes.path),
@@ -26,9 +23,42 @@ pub(super) fn check(fields: &mut Fields, place: &Tree, draft: &Draft, all: &Draf
     }
 }
 
+/// Checks the units that a command names with `after` and `before`.
+fn check_units(fields: &mut Fields, place: &Tree, draft: &Draft, all: &Drafts<'_>) {
+    let after = draft.kind.needed_unit();
+    let before = if let StepKind::Ensure(ensure) = &draft.kind { ensure.before.as_ref() } else { None };
+    for (word, unit) in [("after", after), ("before", before)] {
+        if let Some(id) = unit.map(|name| format!("units[{name}]")).filter(|id| !all.by_name.contains_key(id.as_str()))
+        {
+            let message = format!("{} comes {word} {id}, which the group does not have", draft.name);
+            fields.unsuitable(place, message, "add the unit to `units`, which starts it");
+        }
+    }
+    if let Some((after, before)) = after.zip(before).filter(|(after, before)| waits_for(after, before, all)) {
+        let message = format!("{} cannot run after {after} and before {before}, which starts first", draft.name);
+        fields.unsuitable(place, message, "remove `after` or `before` from one of the entries of these units");
+    }
+}
+
+/// Whether a unit is that other one, or starts after it because of entries of `ensure`.
+fn waits_for(unit: &String, other: &String, all: &Drafts<'_>) -> bool {
+    let (mut seen, mut open) = (BTreeSet::from([unit]), vec![unit]);
+    while let Some(next) = open.pop() {
+        for draft in &all.all {
+            if let StepKind::Ensure(Ensure { after: Some(after), before: Some(before), .. }) = &draft.kind
+                && before == next
+                && seen.insert(after)
+            {
+                open.push(after);
+            }
+        }
+    }
+    seen.contains(other)
+}
+
 fn excludes(step: &StepKind, other: &StepKind) -> bool {
     let is_whole_file = match other {
-        StepKind::File(file) => !file.append,
+        StepKind::File(file) => !file.append && !file.is_once,
         StepKind::Copy(copy) => !copy.is_tree(),
         StepKind::Download(download) => matches!(download.form, DownloadForm::File { .. }),
         other => matches!(other, StepKind::Absent(_)),

@@ -6,6 +6,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine as _, alphabet};
 use muster_doc::{Node, Style, Tree, codes};
 
+use crate::access::lists_rights;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
 use crate::{FileStep, Followed, Owner, StepKind};
@@ -42,7 +43,7 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
 
 fn file(fields: &mut Fields, item: &Tree) -> Option<FileStep> {
     let entries = fields.mapping(item, "an item of `write_files`")?;
-    for entry in entries.iter().filter(|(key, _)| key.text != FileStep::PRIVATE_KEY) {
+    for entry in entries.iter().filter(|(key, _)| key.text != FileStep::PRIVATE_KEY && key.text != FileStep::ONCE) {
         fields.unknown_keys(std::slice::from_ref(entry), "an item of `write_files`", KEYS, &[]);
     }
     let append = fields.flag(item, "append", false);
@@ -51,7 +52,21 @@ fn file(fields: &mut Fields, item: &Tree) -> Option<FileStep> {
     let is_private = fields.flag(item, FileStep::PRIVATE_KEY, false) && !append;
     let (mode, private_mode) = if is_private { (None, mode) } else { (mode, None) };
     let owner = present(item, "owner").and_then(|tree| owner(fields, tree));
-    Some(FileStep { path: path?, content: content?, append, mode, private_mode, owner, followed: Followed::No })
+    let is_once = fields.flag(item, FileStep::ONCE, false);
+    if is_once && (append || path.as_ref().is_some_and(|path| lists_rights(path))) {
+        let message = "a file that gives access, or that is appended to, cannot be written only once".to_owned();
+        fields.unsuitable(item, message, "remove `once`, so that Muster knows what the file has");
+    }
+    Some(FileStep {
+        path: path?,
+        content: content?,
+        append,
+        is_once,
+        mode,
+        private_mode,
+        owner,
+        followed: Followed::No,
+    })
 }
 
 fn path(fields: &mut Fields, item: &Tree) -> Option<String> {

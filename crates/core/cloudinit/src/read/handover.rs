@@ -22,6 +22,7 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
             path: path.clone(),
             content: emit(&Tree::map([(module, settings.clone())], settings.span)).into_bytes(),
             append: false,
+            is_once: false,
             mode: Some(0o600),
             private_mode: None,
             owner: None,

@@ -132,8 +132,10 @@ pub(super) fn read(
 
     let drafts = joined.finish();
     let all = Drafts::new(before.iter().chain(&drafts).collect());
+    let has_ensure = drafts.iter().any(|draft| draft.kind.has_test());
     for (name, item) in places {
-        check_files(fields, item, &all);
+        let is_unit = item.get("kind").and_then(Tree::as_str) == Some("units");
+        check_files(fields, item, &all, is_unit && has_ensure);
         if let Some(draft) = name.and_then(|name| all.by_name.get(name.as_str()).copied()) {
             check(fields, item, draft, &all);
         }
@@ -224,12 +226,13 @@ impl Joined {
     }
 }
 
-fn check_files(fields: &mut Fields, entry: &Tree, all: &Drafts<'_>) {
+/// `follows_commands`: an entry of `ensure` may fill the path.
+fn check_files(fields: &mut Fields, entry: &Tree, all: &Drafts<'_>, follows_commands: bool) {
     let items = present(entry, "files").and_then(|list| fields.list(list, "`files`")).unwrap_or_default();
     for item in items.iter().filter(|item| !item.is_null()) {
         let Some(text) = fields.text(item, "an item of `files`") else { continue };
         let path = plain_path(&text);
-        if !text.starts_with('/') || !all.has_named(&path) {
+        if !text.starts_with('/') || !follows_commands && !all.has_named(&path) {
             let message = format!("no item of `write_files` writes `{text}`, so changes to it are not detected");
             let written: Vec<&str> =
                 all.all.iter().filter_map(|draft| draft.kind.filled_path()).map(String::as_str).collect();

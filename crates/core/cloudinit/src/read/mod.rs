@@ -8,6 +8,7 @@ mod files;
 mod handover;
 mod host_keys;
 pub(crate) mod list;
+mod list_order;
 mod order;
 mod packages;
 mod passwords;

@@ -117,9 +117,9 @@ struct Layout<'a> {
     installs_packages: bool,
 }
 
-pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, mut list: Vec<Draft>) -> Vec<Draft> {
+pub(super) fn arrange(mut drafts: Vec<Draft>, sections: &Sections, list: Vec<Draft>) -> Vec<Draft> {
     note_holds(&mut drafts, &list);
-    arrange_list(&mut list);
+    let list = super::list_order::arrange(list);
     let layout = Layout::new(&drafts, sections, &list);
     let listed = list.iter().map(|draft| layout.rank_of_copy(draft).unwrap_or_else(|| rank_of_listed(draft)));
     let ranks: Vec<Rank> = (0..drafts.len()).map(|at| layout.rank(at)).chain(listed).collect();
@@ -260,39 +260,6 @@ fn note_holds(drafts: &mut [Draft], list: &[Draft]) {
             };
             packages.held = list.iter().filter_map(name).collect();
         }
-    }
-}
-
-/// Puts what a unit or reload watches before it, and the steps that wait for it directly after it.
-fn arrange_list(list: &mut Vec<Draft>) {
-    let mut waiting: BTreeMap<String, Vec<Draft>> = BTreeMap::new();
-    let mut rest: BTreeMap<usize, Draft> = BTreeMap::new();
-    for (at, draft) in std::mem::take(list).into_iter().enumerate() {
-        match draft.kind.position() {
-            Position::WithFiles => list.push(draft),
-            Position::After(id) => waiting.entry(id).or_default().push(draft),
-            _ => rest.extend([(at, draft)]),
-        }
-    }
-    let filled: BTreeMap<usize, String> =
-        rest.iter().filter_map(|(at, draft)| Some((*at, draft.kind.filled_path()?.clone()))).collect();
-    // The last step that fills something at or below each path.
-    let mut last_steps: BTreeMap<&Path, usize> = BTreeMap::new();
-    for (at, path) in &filled {
-        last_steps.extend(Path::new(path).ancestors().map(|above| (above, *at)));
-    }
-
-    let mut filling = filled.keys().copied().peekable();
-    while let Some((_, draft)) = rest.pop_first() {
-        let watched = draft.kind.watcher().map(|watcher| watcher.files).unwrap_or_default();
-        let last = watched.iter().filter_map(|path| last_steps.get(Path::new(path))).copied().max();
-        // A watched step may need those before it, as a virtual environment needs its checkout.
-        while let Some(at) = filling.next_if(|at| Some(*at) <= last) {
-            list.extend(rest.remove(&at));
-        }
-        let following = waiting.remove(&draft.name).unwrap_or_default();
-        list.push(draft);
-        list.extend(following);
     }
 }
 

@@ -40,9 +40,9 @@ impl Setup {
                 texts::archive(&it.folder, it.url.expose(), &it.sha256, it.strip),
             )
         } else if let StepKind::Pip(it) = &step.kind {
-            // An image lacks the inputs, and the script does not quote the folder.
+            // An image lacks the inputs and the accounts, and the script does not quote the folder.
             let is_plain = it.folder.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-            if !is_plain || it.inputs.iter().flatten().next().is_some() {
+            if !is_plain || it.owner.is_some() || it.inputs.iter().flatten().next().is_some() {
                 return None;
             }
             (format!("pip-{}", slug(&it.folder)), texts::pip(&it.folder, &it.requirements))

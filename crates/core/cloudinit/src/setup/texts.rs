@@ -2,7 +2,7 @@
 
 use muster_types::shell::quote;
 
-use crate::SigningKey;
+use crate::{Repository, SigningKey};
 
 /// `/opt/app` becomes `opt-app`.
 pub fn slug(name: &str) -> String {
@@ -71,6 +71,8 @@ pub(super) fn repository(name: &str, source: &str, key: &SigningKey, packages: &
         }
         SigningKey::Text(text) => format!("{}\nprintf '%s\\n' \"$key\" > {keyring}", assign("key", text)),
     };
+    let (options, source) = Repository::split_options(source);
+    let options = if options.is_empty() { options } else { format!("\"{}\"", quote(&options)) };
     let (source, packages) = (assign("source", source), assign("packages", packages));
     format!(
         r#"{source}
@@ -78,7 +80,7 @@ pub(super) fn repository(name: &str, source: &str, key: &SigningKey, packages: &
 mkdir -p /etc/apt/keyrings
 {key}
 chmod 644 {keyring}
-echo "deb [signed-by={keyring}] $source" > /etc/apt/sources.list.d/{name}.list
+echo "deb [signed-by={keyring}{options}] $source" > /etc/apt/sources.list.d/{name}.list
 export DEBIAN_FRONTEND=noninteractive
 apt-get --quiet --option=APT::Update::Error-Mode=any update
 set -f

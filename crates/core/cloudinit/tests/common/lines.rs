@@ -3,7 +3,7 @@
 use muster_cloudinit::{LineFile, LineRule, LineUndo, StepKind, parse_document};
 
 /// Each rule with a text before and after it.
-pub(crate) const CASES: [(&str, &str, &str); 18] = [
+pub(crate) const CASES: [(&str, &str, &str); 20] = [
     ("{ key: a, value: 2, separator: ':' }", "a:1\n", "a:2\n"),
     ("{ key: a, value: 2 }", "A 1\n", "A 2\n"),
     ("{ key: a, value: 2 }", "a\n", "a=2\n"),
@@ -22,6 +22,8 @@ pub(crate) const CASES: [(&str, &str, &str); 18] = [
     ("{ key: a, value: 2, section: s }", "a=1\n", "a=1\n[s]\na=2\n"),
     ("{ key: a, value: 2, section: s }", "\u{feff}[s]\na=1\n", "\u{feff}[s]\na=2\n"),
     ("{ line: b, before: '^exit' }", "a\nexit 0\n", "a\nb\nexit 0\n"),
+    ("{ line: b, after: '^a' }", "a\na 1\nc\n", "a\na 1\nb\nc\n"),
+    (r"{ match: '^a (\d)', line: 'a \1 b', groups: true }", "a 1\r\nc\n", "a 1 b\r\nc\n"),
 ];
 
 pub(crate) fn rule(text: &str) -> LineRule {

@@ -74,7 +74,8 @@ impl ProgramUpdate {
     /// Rules and addresses concern other services too, and change only after the nodes.
     fn is_independent(&self) -> bool {
         let Self { former, new } = self;
-        let rest = Definition { program: former.program.clone(), watch_ms: former.watch_ms, ..new.clone() };
+        let Definition { program, watch_ms, files, .. } = former.clone();
+        let rest = Definition { program, watch_ms, files, ..new.clone() };
         rest == *former && new.program.address == former.program.address
     }
 }

@@ -5,8 +5,8 @@ use muster_doc::{Diagnostic, Key, Spanned, Tree, codes};
 
 use super::node_settings::{self, Author, Neighbours as _};
 use super::{Texts, parts, port_vars};
-use crate::FileContent;
 use crate::model::{Feature, RecipeFile, Role, Step};
+use crate::{FileContent, read_condition};
 
 /// Agents run a script in this folder when it leaves their configuration.
 const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
@@ -59,18 +59,16 @@ pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts
         closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
         opens_access: map.get("opens_access").filter(|tree| !tree.is_null()).cloned(),
         starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),
-        reload: parts::reload(map, out),
         ..common
     }
 }
 
-/// A template is taken for a name here, so that it is reported as an unknown one.
 fn condition(map: &mut MapReader<'_>, out: &mut Findings) -> Option<Spanned<String>> {
-    let when = map.get("when").and_then(|tree| Some(Spanned { value: tree.as_str()?.to_owned(), span: tree.span }));
-    if when.is_none() {
+    let Some(when) = map.get("when") else {
         map.missing("when", "name one variable or one entry of `let`, as in `when: backups`", out);
-    }
-    when
+        return None;
+    };
+    read_condition(when, out)
 }
 
 /// `on_remove` becomes a file, so the node still has it when the recipe has left.
@@ -92,11 +90,13 @@ fn removal_script(
     Some(RecipeFile {
         path: Spanned { value: format!("{REMOVAL_SCRIPTS}{owner}"), span: tree.span },
         content,
+        choices: None,
         is_deferred: false,
         each: None,
         mode: Some("0600".to_owned()),
         is_program: false,
         is_verbatim: false,
+        is_once: false,
         owner: None,
         validate: None,
         changed_by_commands: false,

@@ -1,12 +1,15 @@
 //! Reads `files`: whole files and trees of them, and the steps for all else that a path can have.
 
+use std::collections::BTreeMap;
+
 use muster_doc::read::{Field, Findings, MapReader, is_template};
 use muster_doc::{Diagnostic, Key, Spanned, Tree, codes};
 
 use super::node_settings::{Author, Copying, Neighbours};
+use super::source_pattern::SourcePattern;
 use super::steps;
 use crate::copy_source::is_program;
-use crate::{CopySource, FileContent, RecipeFile, Role, Step, StepKind};
+use crate::{CopySource, FileContent, RecipeFile, Role, Step, StepKind, read_condition};
 
 /// The keys that say what is at a path.
 const FORMS: [&str; 10] = ["content", "template", "source", "absent", "folder", "link", "lines", "url", "git", "pip"];
@@ -51,10 +54,10 @@ impl Reader<'_> {
             ["absent"] => self.absent(&path, &mut map),
             ["folder"] => self.step(StepKind::Folder, &path, &mut map, &["mode", "owner"]),
             ["link"] => self.step(StepKind::Link, &path, &mut map, &["link"]),
-            ["lines"] => self.step(StepKind::Lines, &path, &mut map, &["lines", "validate"]),
+            ["lines"] => self.step(StepKind::Lines, &path, &mut map, &["lines", "validate", "create"]),
             ["url"] => self.step(StepKind::Download, &path, &mut map, &["url", "sha256", "unpack", "mode", "owner"]),
             ["git"] => self.step(StepKind::Checkout, &path, &mut map, &["git", "commit", "owner"]),
-            ["pip"] => self.step(StepKind::Environment, &path, &mut map, &[]),
+            ["pip"] => self.step(StepKind::Environment, &path, &mut map, &["owner"]),
             [] if has_attributes && !has_flag => self.step(StepKind::Attributes, &path, &mut map, &["mode", "owner"]),
             [_, "absent"] => {
                 return self.refuse(&path, "has a content, and is declared absent", "remove one of the two");
@@ -146,14 +149,65 @@ impl Reader<'_> {
         }
 
         let name: Spanned<String> = map.optional(form, self.out)?;
-        match self.copying(form, &name, &file, follows_links) {
+        if is_template(&name.value) {
+            self.add_choice(form, &name, file, follows_links)
+        } else {
+            self.add_source(form, &name, file, follows_links)
+        }
+    }
+
+    /// Reads all that the name may stand for, since only the rendering for a node says which is meant.
+    fn add_choice(
+        &mut self,
+        form: &str,
+        name: &Spanned<String>,
+        file: RecipeFile,
+        follows_links: Option<bool>,
+    ) -> Option<()> {
+        let refuse = |message: String, hint: &str, out: &mut Findings| {
+            out.push(Diagnostic::error(codes::FILE_MISSING, message, hint).at(name.span, "this name"));
+            None
+        };
+        let Some(pattern) = SourcePattern::of(&name.value) else {
+            let message = format!("a `{form}` with expressions must begin with a folder, and can have no blocks");
+            return refuse(message, "write it as in `keys/{{ item }}.pub`", self.out);
+        };
+        let Some(below) = self.neighbours.below(&Spanned { value: pattern.folder.clone(), span: name.span }, self.out)
+        else {
+            return refuse(
+                format!("there is no folder `{}`", pattern.folder),
+                "create it, or correct the name",
+                self.out,
+            );
+        };
+
+        let mut choices = BTreeMap::new();
+        for value in pattern.candidates(&below) {
+            let first = self.role.files.len();
+            let chosen = RecipeFile { when: None, each: None, ..file.clone() };
+            self.add_source(form, &Spanned { value: value.clone(), span: name.span }, chosen, follows_links)?;
+            choices.insert(value, self.role.files.split_off(first));
+        }
+        let content = FileContent::Template(Tree::text(name.value.as_str(), name.span));
+        self.role.files.push(RecipeFile { content, choices: Some(choices), ..file });
+        Some(())
+    }
+
+    fn add_source(
+        &mut self,
+        form: &str,
+        name: &Spanned<String>,
+        file: RecipeFile,
+        follows_links: Option<bool>,
+    ) -> Option<()> {
+        match self.copying(form, name, &file, follows_links) {
             Copying::ByHash(tree @ CopySource::Tree { .. }) => return self.add_tree(tree, file),
             Copying::ByHash(source) => return self.add(RecipeFile { content: FileContent::Copy(source), ..file }),
             Copying::Refused => return None,
             Copying::InDocument => {}
         }
-        let Some(below) = self.neighbours.below(&name, self.out) else {
-            let content = self.content(form, &name)?;
+        let Some(below) = self.neighbours.below(name, self.out) else {
+            let content = self.content(form, name)?;
             return self.add(RecipeFile { content, ..file });
         };
         for relative in below {
@@ -161,7 +215,7 @@ impl Reader<'_> {
                 value: format!("{}/{rest}", folder.value.trim_end_matches('/')),
                 span: folder.span,
             };
-            let name = join(&name, &relative);
+            let name = join(name, &relative);
             let content = match self.copying(form, &name, &file, None) {
                 Copying::ByHash(source) => FileContent::Copy(source),
                 Copying::InDocument => self.content(form, &name)?,
@@ -182,7 +236,7 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// Validators and the warnings about commands need a step for each file.
+    /// Validators, `once` and the warnings about commands need a step for each file.
     fn copying(
         &mut self,
         form: &str,
@@ -190,7 +244,7 @@ impl Reader<'_> {
         file: &RecipeFile,
         follows_links: Option<bool>,
     ) -> Copying {
-        if form == "source" && file.validate.is_none() && !file.changed_by_commands {
+        if form == "source" && file.validate.is_none() && !file.is_once && !file.changed_by_commands {
             self.neighbours.copying(name, follows_links, self.out)
         } else {
             Copying::InDocument
@@ -218,6 +272,7 @@ impl Reader<'_> {
         };
         RecipeFile {
             content: FileContent::Template(Tree::null(path.span)),
+            choices: None,
             path,
             owner: single("owner", "a user", "write a user, or a user and a group, as in `www-data:www-data`"),
             validate: single("validate", "a command", "write a shell command, as in `nginx -t`"),
@@ -228,9 +283,10 @@ impl Reader<'_> {
             },
             is_program: false,
             is_verbatim: map.optional("verbatim", out).unwrap_or(false),
+            is_once: map.optional("once", out).unwrap_or(false),
             changed_by_commands: map.optional("changed_by_commands", out).unwrap_or(false),
             needed_by_data: if is_of_recipe { map.optional("needed_by_data", out) } else { None },
-            when: map.optional("when", out),
+            when: map.get("when").and_then(|when| read_condition(when, out)),
             each: map.optional("each", out),
             is_deferred: map.get("each").is_some(),
         }

@@ -7,6 +7,7 @@ mod files;
 pub(crate) mod node_settings;
 mod parts;
 mod schema;
+mod source_pattern;
 mod steps;
 mod systems;
 
@@ -18,8 +19,8 @@ use muster_doc::{Diagnostic, Node, Scalar, SourceId, SourceMap, Span, Spanned, S
 use muster_types::text;
 
 use self::node_settings::Copying;
-use crate::CopySource;
 use crate::model::{AccessSpec, HookKind, HookSpec, Recipe, Role, SecretSpec};
+use crate::{CopySource, is_named_condition};
 
 /// The file that makes a folder a recipe.
 const MAIN: &str = "recipe.yaml";
@@ -134,7 +135,7 @@ fn refer(recipe: &Recipe, out: &mut Findings) {
             }
             known.push(name);
         }
-        let conditions = part.conditions().map(|when| (when, &known));
+        let conditions = part.conditions().filter(|when| is_named_condition(&when.value)).map(|when| (when, &known));
         // Secrets belong to the cluster, while named values belong to a node.
         let of_secrets = part.secrets.values().filter_map(|secret| Some((secret.when.as_ref()?, &vars)));
         for (when, names) in conditions.chain(of_secrets).filter(|(when, names)| !names.contains(&when.value.as_str()))
@@ -190,11 +191,12 @@ fn role(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut F
     role
 }
 
-/// The names in entries of the form `{{ vars.NAME }}`.
+/// The names in entries of the form `{{ vars.NAME }}` or `{{ NAME }}`.
 fn port_vars(ports: Option<&Tree>) -> Vec<String> {
     let entries = ports.map_or(&[][..], |tree| tree.as_seq().unwrap_or(std::slice::from_ref(tree)));
     let name = |entry: &Tree| {
-        Some(entry.as_str()?.strip_prefix("{{")?.strip_suffix("}}")?.trim().strip_prefix("vars.")?.to_owned())
+        let code = entry.as_str()?.strip_prefix("{{")?.strip_suffix("}}")?.trim();
+        Some(code.strip_prefix("vars.").unwrap_or(code).to_owned())
     };
     entries.iter().filter_map(name).collect()
 }

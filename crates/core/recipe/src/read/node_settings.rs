@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Spanned, Tree};
 
-use super::{data, files, steps};
+use super::{data, files, parts, steps};
 use crate::{CopySource, FileContent, RecipeFile, Role, StepKind};
 
 /// The files next to a recipe or a cluster file. The methods report what cannot be read.
@@ -98,6 +98,7 @@ pub(super) fn read(
     let mut role = Role {
         packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
         users: map.get("users").filter(|tree| !tree.is_null()).cloned(),
+        reload: parts::reload(map, out),
         ..Role::default()
     };
     files::Reader { author, role: &mut role, neighbours, out }.read(map);

@@ -8,6 +8,7 @@ use muster_doc::read::{Field, Findings, MapReader, int};
 use muster_doc::{Diagnostic, Key, Node, Spanned, Tree, codes};
 
 use crate::model::{HookKind, HookSpec, SecretForm, SecretSpec, SharedFolder};
+use crate::read_condition;
 
 /// Default number of random bytes in a secret.
 const SECRET_BYTES: usize = 32;
@@ -80,7 +81,7 @@ fn shared_folder(key: &Key, tree: &Tree, out: &mut Findings) -> Option<SharedFol
     if !tree.is_null() {
         let what = format!("the shared folder `{}`", key.text);
         let mut map = MapReader::new(tree, &what, out)?;
-        when = map.optional("when", out);
+        when = map.get("when").and_then(|when| read_condition(when, out));
         map.finish(out);
     }
     Some(SharedFolder { path, span: key.span, when })
@@ -97,9 +98,9 @@ pub(super) fn reload(map: &mut MapReader<'_>, out: &mut Findings) -> Option<Tree
             map.missing("files", "list the files whose changes trigger it, as in `files: [/etc/app.conf]`", out);
         }
         let _: Option<String> = map.required("command", "write the command that makes the service load the files", out);
-        let _: Option<Tree> = map.optional("timeout", out);
-        let _: Option<Tree> = map.optional("on_remove", out);
-        let _: Option<Tree> = map.optional("undo", out);
+        for key in ["timeout", "on_remove", "undo", "after", "when", "each"] {
+            let _: Option<Tree> = map.optional(key, out);
+        }
         super::changes::irreversible(&mut map, out);
         map.finish(out);
     }

@@ -10,7 +10,7 @@ use muster_doc::{Diagnostic, Key, Node, Spanned, Tree, codes};
 use super::node_settings::Neighbours;
 use super::parts::HOOK_TIMEOUT;
 use crate::model::{Step, StepKind};
-use crate::scripts;
+use crate::{read_condition, scripts};
 
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(30);
 /// Leaves room for a prefix in the name of a reload step.
@@ -92,7 +92,9 @@ fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut dyn Neighbours, out
     let step = match kind {
         StepKind::Repository => repository(step, &mut map, texts, out),
         StepKind::Archive => archive(step, &mut map, out),
-        StepKind::Ensure => Some(with_keys(step, &mut map, &["test", "command", "undo", "user", "env", "after"])),
+        StepKind::Ensure => {
+            Some(with_keys(step, &mut map, &["test", "command", "undo", "user", "env", "after", "before"]))
+        }
         StepKind::FileSystem => {
             let device = required(&mut map, "device", "write what is mounted, as in `device: LABEL=data`", out);
             device.and(Some(with_keys(step, &mut map, &["device", "type", "options", "pass"])))
@@ -123,7 +125,7 @@ pub(super) fn read_common(step: &mut Step, map: &mut MapReader<'_>, out: &mut Fi
         step.irreversible = super::changes::irreversible(map, out);
     }
     if !matches!(step.kind, StepKind::Archive | StepKind::Once | StepKind::Publish) {
-        step.when = map.optional("when", out);
+        step.when = map.get("when").and_then(|when| read_condition(when, out));
         step.each = map.optional("each", out);
     }
 }

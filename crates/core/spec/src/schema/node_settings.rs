@@ -15,8 +15,13 @@ pub(super) fn definitions() -> Entries {
     let file = [content(), other_paths(), downloads(), step()].into_iter().flatten().collect();
     let package = json!({"anyOf": [{"type": ["string", "number", "array", "null"]}, object("", package())]});
     let users = json!({
-        "description": "Accounts by name, with the keys that `users` has in cloud-config",
+        "description": "Accounts by name, with `when`, `each` and the keys that `users` has in cloud-config",
         "type": ["object", "array", "string", "null"],
+    });
+    let reloads = json!({
+        "description": "Commands that run when their files have changed",
+        "type": ["array", "string", "null"],
+        "items": of_step(reload()),
     });
     entries([
 ("repositories", by_name("Repositories of apt, by name", &of_step(repository())).example(json!({"vendor": {"source": "https://example.org/debian stable main", "key": "https://example.org/key.asc"}}))),
@@ -26,6 +31,7 @@ pub(super) fn definitions() -> Entries {
 ("files", by_name("What each node has at these paths", &json!({"anyOf": [text("The text of the file"), object("", file)]})).example(json!({"/etc/motd": "Welcome to {{ node.name }}\n"}))),
 ("ensure", by_name("Tests by name, each with a command that makes it pass", &of_step(ensure())).example(json!({"locale": {"test": "locale -a | grep de_DE", "command": "locale-gen"}}))),
 ("units", by_name("Units of systemd, by name", &of_step(unit())).example(json!({"apt-daily.timer": {"state": "masked"}}))),
+("reload", reloads.example(json!([{"name": "app", "files": ["/etc/app.conf"], "command": "app check"}]))),
 ("data", by_name("Lasting data by name; it protects the machines, and nothing that uses it starts without it", &object("", data())).example(json!({"uploads": {"paths": "/srv/uploads"}}))),
 ])
 }
@@ -79,7 +85,7 @@ fn texts(description: &str) -> Value {
 fn selection() -> Entries {
     entries([
 ("each", json!({"description": "Repeats the entry for each `item` of a list or mapping", "type": ["array", "object", "string"]}).example(json!(["shop"]))),
-("when", text("The name of a variable that switches the entry on").example("has_gpu")),
+("when", texts("A variable or an expression that switches the entry on; of a list, all must hold").example("has_gpu")),
 ])
 }
 
@@ -127,6 +133,7 @@ fn content() -> Entries {
                 .defaults_to(false)
                 .example(true),
         ),
+        ("once", flag("Whether the file is written only if it is missing").defaults_to(false).example(true)),
         ("changed_by_commands", flag("Whether commands are meant to change the file").defaults_to(false).example(true)),
     ])
 }
@@ -135,15 +142,23 @@ fn other_paths() -> Entries {
     let rule = entries([
         ("line", text("The line, or several that belong together").example("uri ldap://ldap1")),
         ("match", text("A regular expression for the line that it replaces").example("^uri ")),
+        (
+            "groups",
+            flag("Whether `line` has groups of `match`, as `\\1`; it is then never added")
+                .defaults_to(false)
+                .example(true),
+        ),
         ("key", text("The name of a setting").example("port")),
         ("value", text("The value of `key`").example(5433)),
         ("separator", text("What a new line has between `key` and `value`").defaults_to("=").example(" ")),
         ("section", text("Only lines below this `[section]` count; a missing one is added").example("Journal")),
         ("before", text("Only lines before the first match of this expression count").example("^exit")),
+        ("after", text("A new line follows the last match of this expression").example("^#Port")),
         ("absent", flag("Whether such lines are deleted").defaults_to(false).example(true)),
     ]);
     entries([
         ("folder", flag("Whether it is a folder").example(true)),
+        ("create", flag("Whether a missing file is created for its `lines`").defaults_to(false).example(true)),
         ("link", text("The target of a symbolic link").example("cuda-12.4")),
         (
             "lines",
@@ -184,6 +199,7 @@ fn downloads() -> Entries {
 
 fn package() -> Entries {
     let mut all = pinned_file();
+    all.extend(selection());
     all.extend(entries([
         ("name", text("The name of the package").example("driver")),
         ("version", text("Its version, in which `*` stands for any text").example("535.*")),
@@ -235,6 +251,24 @@ fn ensure() -> Entries {
                 .example(json!({"PGPORT": 5433})),
         ),
         ("after", text("An entry of `units` that starts first").example("postgresql")),
+        ("before", text("An entry of `units` that waits for it").example("wiki")),
+    ])
+}
+
+fn reload() -> Entries {
+    let on_remove =
+        json!({"description": "Whether it runs once more when it leaves with its files", "enum": ["run", "skip"]});
+    entries([
+        ("name", text("Required. A name for plans and logs").example("aliases")),
+        (
+            "files",
+            texts("Required. Paths of `files`, or folders above them, whose changes make it run")
+                .example(json!(["/etc/aliases"])),
+        ),
+        ("command", text("Required. A shell command that is safe to repeat").example("newaliases")),
+        ("after", text("An entry of `units` that starts or restarts first").example("postgresql")),
+        ("undo", text("The command that takes it back when the entry leaves the file").example("rm /etc/aliases.db")),
+        ("on_remove", on_remove.defaults_to("run").example("skip")),
     ])
 }
 

@@ -1,5 +1,6 @@
 //! Units, reloads and software on a used host, with the real systemd, apt, tar and pip.
 
+mod applications;
 mod commands;
 mod daemons;
 mod downloads;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use muster_api::{Difference, ObserveRequest, Observed, Origins, Preview, PreviewRequest, Removal, StepRefusal};
+use muster_api::{
+    Difference, Notice, ObserveRequest, Observed, Origins, Preview, PreviewRequest, Removal, StepRefusal,
+};
 use muster_cloudinit::content::{Content, Manifest};
 use muster_cloudinit::{Absent, Class, Grant, GrantKind, Item, Section, Step, StepKind, grants, parse_document};
 use muster_stdx::chain;
@@ -17,6 +19,7 @@ use super::removal::removal;
 use super::request::blocking;
 use super::step_runner::Mode;
 use super::steps::kinds::copy::handover::Handover;
+use super::steps::kinds::unit::watched_folders;
 use super::steps::kinds::{Forecast, copy};
 use super::steps::undo::Undoer;
 use super::steps::undo::takeover::spared;
@@ -120,6 +123,7 @@ impl Shared {
         let ended_passwords = self.ended_password_steps(&document.steps);
         let mut running: Vec<&Step> = Vec::new();
         let dependents = Dependents::new(&document.steps);
+        let last_command = document.steps.iter().rposition(|step| step.kind.has_test());
         let mut due = BTreeSet::new();
         let mut overwritten = BTreeSet::new();
         for (at, step) in document.steps.iter().enumerate() {
@@ -157,6 +161,10 @@ impl Shared {
             if self.is_new_machine(origins.recorded.is_some()) {
                 forecast.obstacles.retain(|error| !matches!(error, steps::StepError::MountHides { .. }));
             }
+            // A later command may create the path.
+            if matches!(step.kind, StepKind::Attributes(_)) && last_command.is_some_and(|last| last > at) {
+                forecast.obstacles.retain(|error| !matches!(error, steps::StepError::Missing { .. }));
+            }
             preview.notices.extend(forecast.notices);
             // A repair that fails on one node must not keep other nodes from their changes.
             if done.is_none()
@@ -186,6 +194,9 @@ impl Shared {
             running.push(step);
         }
 
+        if running.iter().any(|step| step.kind.has_test()) {
+            preview.notices.extend(possible_restarts(&document.steps, &running));
+        }
         preview.steps = running.iter().map(|step| step.id.to_string()).collect();
         let hash = steps::undo::digest(text.as_bytes());
         preview.steps.extend(self.drifted_services(&hash));
@@ -196,6 +207,15 @@ impl Shared {
             .map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
         Ok(preview)
     }
+}
+
+/// Only the run shows what the command of an `ensure` changes.
+fn possible_restarts(steps: &[Step], running: &[&Step]) -> Option<Notice> {
+    let running: BTreeSet<&str> = running.iter().map(|step| step.id.as_str()).collect();
+    let names = watched_folders::watchers(steps).map(|unit| unit.name.as_str());
+    let names: Vec<&str> = names.filter(|name| !running.contains(format!("units[{name}]").as_str())).collect();
+    let effect = "restarted or reloaded if a command of `ensure` changes a watched path".to_owned();
+    (!names.is_empty()).then(|| Notice { item: format!("unit:{}", names.join(",")), effect, interrupts_work: false })
 }
 
 fn predict_access(list: &Grants<'_>, steps: &[Step], preview: &mut Preview) -> Result<(), steps::StepError> {

@@ -22,6 +22,7 @@ use super::progress::{Failure, Run, milliseconds};
 use super::removal::{Attempt, List, Stage};
 use super::steps::data::Gate;
 use super::steps::kinds::copy;
+use super::steps::kinds::unit::watched_folders;
 use super::steps::{self, Dependents, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
@@ -70,6 +71,7 @@ impl Shared {
                     && (matches!(step.kind, StepKind::FinalMessage(_)) || section_of(step) == Some(Section::Boot))
             }
             (Class::Converge, _) if done.memo.adjusted => false,
+            (Class::Converge, Mode::Resume) if watched_folders::is_stale(machine, step) => true,
             (Class::Converge, Mode::Resume | Mode::Boot) => {
                 has_rebooted && steps::lost_by_reboot(machine, step, &done.memo)
             }
@@ -244,6 +246,7 @@ impl Worker {
         let files_end = self.document.steps.iter().rposition(writes_files).unwrap_or(0);
         let after_files =
             (files_end..self.document.steps.len()).find(|at| self.document.steps[*at].purpose() >= Purpose::Command);
+        let mut late_attributes = Vec::new();
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
@@ -265,8 +268,7 @@ impl Worker {
                 self.commands(section, index..end).await?;
                 index = end;
             } else {
-                steps::look_up_accounts(&self.shared.machine, &self.document.steps[index]).await;
-                self.step(index).await?;
+                Box::pin(self.step_with_followers(index, &mut late_attributes)).await?;
                 index += 1;
             }
             self.shared.certificates.assign_owners();
@@ -474,8 +476,11 @@ impl Worker {
             self.shared.journal(|journal| journal.started(begun))
         };
         let mut note = |memo| self.shared.journal(|journal| journal.started(Started { memo, ..started.clone() }));
-        let before_change = |changed: &[PathBuf]| {
-            step.copy().map_or(Ok(()), |copy| self.mark_due(self.dependents.of_changes(copy, changed)))
+        let before_change = |changed: &[PathBuf]| match step.copy() {
+            Some(copy) => self.mark_due(self.dependents.of_changes(copy, changed)),
+            None => {
+                watched_folders::before_command(&self.shared.machine, &self.document.steps).map_err(io::Error::other)
+            }
         };
         let mut context = Context {
             machine: &self.shared.machine,
@@ -494,6 +499,9 @@ impl Worker {
             note: &mut note,
         };
         let result = steps::apply(&mut context).await;
+        if step.kind.has_test() {
+            watched_folders::after_command(&self.shared.machine)?;
+        }
         log.flush().map_err(StepError::Log)?;
         result
     }

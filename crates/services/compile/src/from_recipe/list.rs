@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_doc::read::is_template;
 use muster_doc::{Diagnostic, Node, Span, Spanned, Tree, codes};
 use muster_recipe::StepKind;
-use muster_recipe::{Function, RecipeFile, Role};
+use muster_recipe::{Function, RecipeFile, Role, Var};
 use muster_spec::{ClusterSpec, GroupSpec, RecipeRef};
 use muster_types::GroupName;
 
@@ -56,15 +57,20 @@ pub(crate) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> Vec<Diagnosti
             // Two roles of one recipe have its shared part and its variables in common.
             let is_same = first.function.recipe.name == second.function.recipe.name;
             let used = |one: &Selected<'_>| -> BTreeSet<String> {
-                one.function.parts.iter().skip(usize::from(is_same)).flat_map(|part| claims(part)).collect()
+                one.function.parts.iter().skip(usize::from(is_same)).flat_map(|part| claims(part, is_same)).collect()
             };
             let equal = if is_same { equal_files(&first.function, &second.function) } else { BTreeSet::new() };
             for what in used(first).intersection(&used(second)).filter(|what| !equal.contains(*what)) {
                 found.push(error(format!("{both} both use {what}"), "put them into different groups".to_owned()));
             }
             let theirs = second.function.vars();
-            let shared = first.function.vars().into_keys().filter(|name| !is_same && theirs.contains_key(name));
-            for name in shared.filter(|name| vars.get(name).is_some()) {
+            // Different defaults show that the name has two meanings, as `port` may have.
+            let differs = |(name, var): &(&str, &Var)| {
+                let defaults = var.default.as_ref().zip(theirs.get(name).and_then(|other| other.default.as_ref()));
+                defaults.is_some_and(|(one, other)| !one.same(other))
+            };
+            let ambiguous = first.function.vars().into_iter().filter(differs).map(|(name, _)| name);
+            for name in ambiguous.filter(|name| !is_same && vars.get(name).is_some()) {
                 let hint = format!("say which one is meant, as in `{}/{name}`", second.function.recipe.name);
                 found.push(error(format!("the variable `{name}` is set, and {both} both declare it"), hint));
             }
@@ -87,8 +93,9 @@ fn claim_of(file: &RecipeFile) -> String {
     format!("the file `{}`", file.path.value)
 }
 
-/// What only one recipe of a node can use, in words.
-fn claims(part: &Role) -> Vec<String> {
+/// What only one recipe of a node can use, in words. Templates and conditions are left to the objections, which see
+/// them rendered, unless both recipes have the same variables.
+fn claims(part: &Role, shares_variables: bool) -> Vec<String> {
     const EXCLUSIVE: [StepKind; 6] = [
         StepKind::FileSystem,
         StepKind::Link,
@@ -97,16 +104,25 @@ fn claims(part: &Role) -> Vec<String> {
         StepKind::Environment,
         StepKind::Ensure,
     ];
-    let files = part.files.iter().filter(|file| file.each.is_none()).map(claim_of);
+    let is_certain = |name: &str, has_condition: bool| shares_variables || !has_condition && !is_template(name);
+    let files =
+        part.files.iter().filter(|file| file.each.is_none() && is_certain(&file.path.value, file.when.is_some()));
+    let files = files.map(claim_of);
     let sections = || part.sections().map(|(_, section)| section);
     let ports = sections().flat_map(|section| &section.ports).map(|port| format!("the port {port}"));
     let reloads = sections().filter_map(|section| section.reload.as_ref()?.as_seq()).flatten();
-    let reloads = reloads.filter_map(|reload| Some(format!("the reload `{}`", reload.get("name")?.as_str()?)));
+    let reloads = reloads.filter_map(|reload| {
+        let has_condition = reload.get("when").or(reload.get("each")).is_some();
+        let name = reload.get("name")?.as_str().filter(|name| is_certain(name, has_condition))?;
+        Some(format!("the reload `{name}`"))
+    });
     // The others are separate for each recipe, or do the same for both.
     let steps = part
         .steps
         .iter()
         .filter(|step| step.each.is_none() && (step.kind.installs() || EXCLUSIVE.contains(&step.kind)));
+    let steps =
+        steps.filter(|step| step.kind == StepKind::FileSystem || is_certain(&step.name.value, step.when.is_some()));
     let steps = steps.map(|step| format!("`{}` of `{}`", step.name.value, step.kind.key()));
     files.chain(ports).chain(reloads).chain(steps).collect()
 }

@@ -1,5 +1,7 @@
 //! Determines the settings that a group gets from its recipes.
 
+pub(crate) mod conditions;
+mod entries;
 pub(crate) mod label;
 pub(crate) mod list;
 pub(crate) mod named_values;
@@ -17,6 +19,7 @@ use muster_recipe::{
 };
 use muster_spec::{GroupSpec, RecipeRef};
 
+use self::conditions::Decisions;
 use self::pieces::{Piece, of_step, when};
 use super::context::Origin;
 use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
@@ -42,8 +45,7 @@ pub(crate) struct OfRecipe {
     pub(crate) rules: Vec<RecipeRules>,
     pub(crate) health: Option<Tree>,
     pub(crate) named_values: Entries,
-    /// The names of the conditions that hold; one entry for each kind of node.
-    pub(crate) conditions: Vec<BTreeSet<String>>,
+    pub(crate) conditions: Decisions,
 }
 
 /// The numbers are positions in `each`.
@@ -123,7 +125,7 @@ pub(crate) fn from_recipes(
         own.named_values = conditions.prepare(function, out);
         let used = UsedRole { function, role: reference.value.role.as_deref(), vars: inputs.vars };
         let defaults = inputs.kept_values.defaults_of(used, reference.span, &mut all.kept_defaults);
-        for vars in inputs.vars {
+        for (kind, vars) in inputs.vars.iter().enumerate() {
             let (merged, late) =
                 variables::resolve(&defaults.merged(&vars_of(&function.recipe.name, vars)), early, out);
             let (unknown, names) = (unknown.as_ref().filter(|_| at == 0), ClusterNames { groups: Some(inputs.groups) });
@@ -132,14 +134,9 @@ pub(crate) fn from_recipes(
             let typed = function.typed(&completed);
             own.late_vars.push(LateVariables::new(&typed, &late, early.sources));
             own.typed_vars.push(typed);
-            out.extend(
-                function
-                    .parts
-                    .iter()
-                    .flat_map(|part| part.conditions())
-                    .filter_map(|when| variables::check_condition(when, &completed, late.contains(&when.value))),
-            );
-            own.conditions.push(conditions.holding(function, &own.named_values, &completed, out));
+            for (condition, verdict) in conditions.decide(function, &own.named_values, (&completed, &late), out) {
+                own.conditions.add(kind, condition, verdict);
+            }
             own.vars.push(completed);
         }
         all.needs.extend(needs.into_iter().map(|role| RoleNeed {
@@ -179,7 +176,7 @@ impl FromRecipes {
         // Handlers of the role are stored next to the shared ones.
         for (part, place) in function.parts.iter().zip(["recipe", "role"]).skip(skipped) {
             let place = if at == 0 { place.to_owned() } else { format!("{place}-{}", at + 1) };
-            added.extend(pieces::of_role(part));
+            added.extend(pieces::of_role(part, out));
             self.certificates.extend(part.certificates.clone().map(|tree| (at, tree)));
             self.declarations.extend(declarations(part).into_iter().map(|piece| Piece { recipe: at, ..piece }));
             let handlers = part.on.as_ref().and_then(|on| handlers(on, &place, out));
@@ -203,8 +200,8 @@ impl FromRecipes {
         }
         let folders = function.shared_folders().into_iter();
         self.shared_folders.extend(folders.map(|folder| (at, folder.path.clone(), when(folder.when.as_ref()))));
-        for (vars, holding) in own.vars.iter().zip(&own.conditions) {
-            let holds = |name: &str| holding.contains(name);
+        for (kind, vars) in own.vars.iter().enumerate() {
+            let holds = |name: &str| own.conditions.may_hold(kind, name);
             let ports = function.ports_with(Some(vars), holds);
             self.public_ports.extend(ports.difference(&function.internal_ports_with(Some(vars), holds)));
             self.ports.extend(ports);

@@ -6,9 +6,11 @@ use std::sync::{Arc, OnceLock};
 
 use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, to_plain_value, to_value};
 use muster_doc::{Diagnostic, SourceMap, Tree, codes};
-use muster_recipe::Function;
+use muster_recipe::{Function, is_named_condition};
 
+use super::conditions::{self, Verdict};
 use crate::context::{Asked, noting};
+use crate::render::variables::bare_names::with_variables;
 
 /// Values that use each other are computed by nested calls. Computing all others in advance limits their depth.
 const ON_DEMAND_MAX: usize = 32;
@@ -34,7 +36,7 @@ struct Computed {
     asked: Asked,
 }
 
-/// Decides conditions before any node exists, since they select ports, images and shared folders.
+/// Decides conditions before any node exists where it can, since they select ports, images and shared folders.
 pub(crate) struct Conditions<'a> {
     pub(crate) templates: &'a mut Templates,
     pub(crate) sources: &'a SourceMap,
@@ -124,41 +126,59 @@ impl Conditions<'_> {
         entries.into()
     }
 
-    /// The names of the conditions that hold with these variables: those that are not false, empty, zero or null.
-    pub(super) fn holding(
-        &self,
+    /// The verdict on each condition of a recipe with these variables, of which those in `late` need a node or a secret.
+    pub(super) fn decide(
+        &mut self,
         function: &Function<'_>,
         entries: &Entries,
-        vars: &Tree,
+        (vars, late): (&Tree, &BTreeSet<String>),
         out: &mut Vec<Diagnostic>,
-    ) -> BTreeSet<String> {
+    ) -> Vec<(String, Verdict)> {
+        let (cluster, provider, typed) = (self.cluster, self.provider, to_value(&function.typed(vars)));
+        let scope = |values| {
+            let names = [("cluster", Value::from(cluster)), ("provider", Value::from(provider)), ("let", values)];
+            with_variables(Value::from_pairs(names), typed.clone())
+        };
         let values = NamedValues::with_first(entries, entries.len(), |template, earlier| {
-            let scope = Value::from_pairs([
-                ("cluster", Value::from(self.cluster)),
-                ("provider", Value::from(self.provider)),
-                ("vars", to_value(&function.typed(vars))),
-                ("let", earlier),
-            ]);
-            self.templates.render(template, &scope, self.sources)
+            self.templates.render(template, &scope(earlier), self.sources)
         });
 
-        let mut holding = BTreeSet::new();
+        let early: BTreeSet<&String> =
+            function.parts.iter().flat_map(|part| part.early_conditions()).map(|when| &when.value).collect();
+        let mut verdicts = Vec::new();
         for when in function.parts.iter().flat_map(|part| part.conditions()) {
-            let value = match values.get(&when.value).map(|computed| &computed.result) {
-                None => vars.get(&when.value),
-                Some(Ok(tree)) => Some(tree),
-                Some(Err(found)) => {
-                    let message = format!("the condition `{}` cannot be decided: {}", when.value, reason(found));
-                    let hint = "a condition can use only `vars`, `cluster`, `provider` and earlier values of that kind";
-                    out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(when.span, "this condition"));
-                    None
+            let mut cause = "it needs a node or a secret".to_owned();
+            let mut verdict = |result: &Result<Tree, Vec<Diagnostic>>, template: Tree| match result {
+                Ok(tree) => Verdict::Known(to_plain_value(tree).is_true()),
+                Err(found) => {
+                    reason(found).clone_into(&mut cause);
+                    Verdict::ForNode(template)
                 }
             };
-            if value.is_some_and(|tree| to_plain_value(tree).is_true()) {
-                holding.insert(when.value.clone());
+            let template = conditions::template(when);
+            let verdict = if let Some(computed) = values.get(&when.value) {
+                verdict(&computed.result, Tree::text(format!("{{{{ let.{} }}}}", when.value), when.span))
+            } else if let Some(known) = conditions::of_variable(when, vars, late.contains(&when.value), out) {
+                known
+            } else if is_named_condition(&when.value) {
+                // The check of the variables reports it.
+                Verdict::Known(false)
+            } else if early.contains(&when.value) {
+                let (scope, prepared) =
+                    (scope(Value::from_object(values.clone())), self.templates.prepare(&template, self.sources));
+                verdict(&prepared.and_then(|prepared| self.templates.render(&prepared, &scope, self.sources)), template)
+            } else {
+                Verdict::ForNode(template)
+            };
+
+            if matches!(verdict, Verdict::ForNode(_)) && early.contains(&when.value) {
+                let message = format!("the condition `{}` cannot be decided: {cause}", when.value);
+                let hint = "it selects ports or shared folders, so it can use only `vars`, `cluster`, `provider` and such values";
+                out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(when.span, "this condition"));
             }
+            verdicts.push((when.value.clone(), verdict));
         }
-        holding
+        verdicts
     }
 }
 

@@ -1,8 +1,12 @@
 //! Turns the settings of groups and recipes into parts of a cloud-config, whose templates are not rendered yet.
 
-use muster_doc::{Key, Node, Spanned, Tree};
+use std::collections::BTreeMap;
+
+use muster_cloudinit::FileStep;
+use muster_doc::{Diagnostic, Key, Node, Spanned, Tree};
 use muster_recipe::{CopySource, FileContent, RecipeFile, Role, Step, StepForm, StepKind};
 
+use super::entries;
 use crate::load::Verbatim;
 
 /// Notes in an entry of `write_files` that its mode only comes from its being a program.
@@ -12,7 +16,11 @@ pub(crate) const VERBATIM: &str = "verbatim";
 
 /// A part of the cloud-config, which a variable may switch off.
 pub(crate) struct Piece {
+    /// The text of a condition that its recipe decides.
     pub(crate) when: Option<String>,
+    /// The template of a further condition, which is rendered for each node.
+    pub(crate) condition: Option<Tree>,
+    pub(crate) inner: Inner<Piece>,
     /// What it is repeated for.
     pub(crate) each: Option<Tree>,
     pub(crate) shape: Shape,
@@ -26,6 +34,16 @@ pub(crate) struct Piece {
     /// The position in the group's list of the recipe whose variables and secrets it uses.
     pub(crate) recipe: usize,
     pub(crate) source: PieceSource,
+}
+
+/// The parts of which a part consists.
+#[derive(Debug)]
+pub(crate) enum Inner<P> {
+    None,
+    /// The items of `packages` or `users`, if some of them have `when` or `each`.
+    Entries(Vec<P>),
+    /// The files for each name that the template of a `source` or `template` may give.
+    Choices(BTreeMap<String, Vec<P>>),
 }
 
 /// Where a part of the cloud-config comes from.
@@ -46,6 +64,8 @@ impl From<Tree> for Piece {
     fn from(tree: Tree) -> Self {
         Self {
             when: None,
+            condition: None,
+            inner: Inner::None,
             each: None,
             shape: Shape::CloudConfig,
             path: None,
@@ -69,7 +89,7 @@ pub(crate) enum Shape {
 }
 
 /// `roles`: the settings of `all`, and the group's own.
-pub(crate) fn of_group(roles: &[Role]) -> Vec<Piece> {
+pub(crate) fn of_group(roles: &[Role], out: &mut Vec<Diagnostic>) -> Vec<Piece> {
     let mut steps: Vec<&Step> = roles.iter().flat_map(|role| &role.steps).collect();
     steps.sort_by_key(|step| step.kind);
     // This key comes first even if all files are absent. Another order of keys would change the hash of the document.
@@ -79,18 +99,14 @@ pub(crate) fn of_group(roles: &[Role]) -> Vec<Piece> {
     pieces.extend(roles.iter().flat_map(|role| &role.files).map(of_file));
     pieces.extend(steps.into_iter().map(|step| of_step(step, &step.form())));
 
+    pieces.extend(roles.iter().filter_map(|role| role.reload.as_ref()).flat_map(|list| entries::reloads(list, out)));
+
     let packages: Vec<Tree> = roles.iter().filter_map(|role| role.packages.clone()).collect();
     if let Some(span) = packages.last().map(|list| list.span) {
-        pieces.push(Piece { shape: Shape::Packages, ..Tree::seq(packages, span).into() });
+        pieces.push(entries::packages(Tree::seq(packages, span), true, out));
     }
     // Of two values for a user, the first one counts.
-    pieces.extend(
-        roles
-            .iter()
-            .rev()
-            .filter_map(|role| role.users.clone())
-            .map(|tree| Piece { shape: Shape::Users, ..tree.into() }),
-    );
+    pieces.extend(roles.iter().rev().filter_map(|role| role.users.clone()).map(|tree| entries::users(tree, out)));
     pieces
         .into_iter()
         .map(|piece| Piece { source: PieceSource::Group, when: piece.when.map(|name| group_condition(&name)), ..piece })
@@ -98,29 +114,40 @@ pub(crate) fn of_group(roles: &[Role]) -> Vec<Piece> {
 }
 
 /// Differs from every condition of a recipe.
-pub(crate) fn group_condition(variable: &str) -> String {
-    format!("vars.{variable}")
+pub(crate) fn group_condition(text: &str) -> String {
+    format!("of the group: {text}")
 }
 
 /// Packages, files, reloads and the cloud-config of a part of a recipe, without its steps.
-pub(super) fn of_role(role: &Role) -> Vec<Piece> {
+pub(super) fn of_role(role: &Role, out: &mut Vec<Diagnostic>) -> Vec<Piece> {
+    let of_section = |piece, condition| Piece { when: when(condition), source: PieceSource::Recipe, ..piece };
     let mut pieces: Vec<Piece> = Vec::new();
     for (condition, section) in role.sections() {
-        for (shape, tree) in [(Shape::Packages, &section.packages), (Shape::Users, &section.users)] {
-            pieces.extend(tree.clone().map(|tree| Piece { shape, ..Piece::of_recipe(tree, when(condition)) }));
-        }
+        pieces.extend(section.packages.clone().map(|tree| of_section(entries::packages(tree, false, out), condition)));
+        pieces.extend(section.users.clone().map(|tree| of_section(entries::users(tree, out), condition)));
     }
     pieces.extend(role.files.iter().map(of_file));
     for (condition, section) in role.sections() {
-        let Some(reload) = &section.reload else { continue };
-        let tree = Tree::map([("muster", Tree::map([("reload", reload.clone())], reload.span))], reload.span);
-        pieces.push(Piece::of_recipe(tree, when(condition)));
+        let reloads = section.reload.iter().flat_map(|list| entries::reloads(list, out));
+        pieces.extend(reloads.map(|piece| of_section(piece, condition)));
     }
     pieces.extend(role.cloud_init.clone().map(|tree| Piece::of_recipe(tree, None)));
     pieces
 }
 
 fn of_file(file: &RecipeFile) -> Piece {
+    let piece = |tree: Tree| Piece {
+        when: when(file.when.as_ref()),
+        each: file.each.clone(),
+        path: Some(file.path.value.clone()),
+        source: PieceSource::RecipeFile { needed_by_data: file.needed_by_data },
+        ..tree.into()
+    };
+    if let (Some(choices), FileContent::Template(name)) = (&file.choices, &file.content) {
+        let choices = choices.iter().map(|(name, files)| (name.clone(), files.iter().map(of_file).collect()));
+        return Piece { inner: Inner::Choices(choices.collect()), ..piece(name.clone()) };
+    }
+
     let content = match &file.content {
         FileContent::Template(text) => Verbatim { content: text.clone(), base64: false },
         FileContent::Bytes(bytes) => Verbatim::of(bytes.value.clone(), bytes.span),
@@ -132,16 +159,11 @@ fn of_file(file: &RecipeFile) -> Piece {
     let span = written.span;
     let written = with_key(written, PROGRAM, has_implied_mode.then(|| Tree::plain("true", span)));
     let written = with_key(written, VERBATIM, file.is_verbatim.then(|| Tree::plain("true", span)));
+    let written = with_key(written, FileStep::ONCE, file.is_once.then(|| Tree::plain("true", span)));
     let defer = (file.is_deferred && written.get("defer").is_none()).then(|| Tree::plain("true", span));
     let written = with_key(with_key(written, "defer", defer), "validate", file.validate.clone());
-    Piece {
-        when: when(file.when.as_ref()),
-        each: file.each.clone(),
-        path: Some(file.path.value.clone()),
-        copy: if let FileContent::Copy(source) = &file.content { Some(source.clone()) } else { None },
-        source: PieceSource::RecipeFile { needed_by_data: file.needed_by_data },
-        ..Tree::map([("write_files", Tree::seq(vec![written], span))], span).into()
-    }
+    let copy = if let FileContent::Copy(source) = &file.content { Some(source.clone()) } else { None };
+    Piece { copy, ..piece(Tree::map([("write_files", Tree::seq(vec![written], span))], span)) }
 }
 
 /// Turns a step into a cloud-config. Until the parts are merged, typed steps are among the reloads, which keeps their order.

@@ -56,6 +56,7 @@ pub(super) fn add(environment: &mut Environment<'static>) {
             .flat_map(|one| second.iter().map(move |other| vec![one.clone(), other.clone()]))
             .collect::<Value>())
     });
+    environment.add_filter("subelements", subelements);
     environment.add_filter("union", |one: Vec<Value>, other: Vec<Value>| distinct([one, other].concat(), Vec::new()));
     environment.add_filter("difference", distinct);
     environment
@@ -89,6 +90,38 @@ fn rejectattr(
     arguments: Rest<ValueOrKwargs>,
 ) -> Result<Vec<Value>, TemplateError> {
     template::rejectattr(state, items, attribute, test.or(Some(SWITCHED_ON.into())), arguments)
+}
+
+/// A pair of each item with each entry of its list under this path.
+fn subelements(
+    items: Value,
+    path: &str,
+    skips_missing: Option<bool>,
+    named: Kwargs,
+) -> Result<Vec<Value>, TemplateError> {
+    let skips_missing = named.get::<Option<bool>>("skip_missing")?.or(skips_missing).unwrap_or(false);
+    named.assert_all_used()?;
+    let items = if is_list(&items) {
+        items.try_iter()?.collect()
+    } else {
+        pairs(&items)?.into_iter().map(|it| it.1).collect::<Vec<_>>()
+    };
+
+    let mut all = Vec::new();
+    for item in items {
+        let list = path.split('.').try_fold(item.clone(), |value, key| value.get_attr(key)).unwrap_or_default();
+        if list.is_undefined() && skips_missing {
+            continue;
+        }
+        if !is_list(&list) {
+            return Err(error_with_hint(
+                format!("an item has no list `{path}`"),
+                "add it, or write `skip_missing=true`",
+            ));
+        }
+        all.extend(list.try_iter()?.map(|entry| Value::from(vec![item.clone(), entry])));
+    }
+    Ok(all)
 }
 
 /// Each item once, without the `excluded` ones.

@@ -7,7 +7,7 @@ use muster_doc::template::Names;
 use muster_doc::template::{Environment, Rest, TemplateError, Value, error_with_hint};
 use sha2::{Digest as _, Sha256, Sha512};
 
-use super::{allocation, collection_filters, format_filters, key_filters, text_filters};
+use super::{allocation, collection_filters, format_filters, key_filters, random_filters, text_filters};
 
 /// Names by which a template is recognised as ours, and not as one of another program.
 pub(crate) const NAMES: Names = Names {
@@ -49,6 +49,7 @@ pub(crate) fn add(environment: &mut Environment<'static>) {
     format_filters::add(environment);
     text_filters::add(environment);
     key_filters::add(environment);
+    random_filters::add(environment);
     environment.add_function("cut", |text: &str, start: usize, end: usize| -> String {
         text.chars().skip(start).take(end.saturating_sub(start)).collect()
     });

@@ -13,6 +13,7 @@ use super::collection_filters::{is_list, pairs};
 
 /// The digits of `crypt`.
 const CRYPT_DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const INDENT_MAX: usize = 9;
 const CRYPT_ROUNDS: u32 = 5000;
 
 #[derive(Clone, Copy)]
@@ -25,6 +26,7 @@ struct Layout {
 
 pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("to_nice_json", |value: &Value, named: Kwargs| Layout::new(&named, false)?.json(value));
+    environment.add_filter("to_json", to_json);
     for (name, is_compact) in [("to_yaml", true), ("to_nice_yaml", false)] {
         environment.add_filter(name, move |value: &Value, named: Kwargs| {
             Layout::new(&named, is_compact)?.yaml(value).map(|text| text + "\n")
@@ -38,9 +40,26 @@ pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("password_hash", password_hash);
 }
 
+/// Without arguments, the keys are sorted. With `indent`, they keep their order unless `sort_keys` is set.
+fn to_json(value: &Value, named: Kwargs) -> Result<String, TemplateError> {
+    let (indent, sorts_keys) = (named.get::<Option<usize>>("indent")?, named.get::<Option<bool>>("sort_keys")?);
+    named.assert_all_used()?;
+    match (indent, sorts_keys) {
+        (Some(indent @ ..=INDENT_MAX), _) => {
+            Layout { indent, sorts_keys: sorts_keys.unwrap_or(false), is_compact: false }.json(value)
+        }
+        (None, None | Some(true)) => json_text(value),
+        _ => Err(error_with_hint(
+            "`to_json` cannot write this form",
+            format!("give it an `indent` of up to {INDENT_MAX}"),
+        )),
+    }
+}
+
 impl Layout {
     fn new(named: &Kwargs, is_compact: bool) -> Result<Self, TemplateError> {
-        let indent = named.get::<Option<usize>>("indent")?.unwrap_or(if is_compact { 2 } else { 4 }).clamp(2, 9);
+        let indent =
+            named.get::<Option<usize>>("indent")?.unwrap_or(if is_compact { 2 } else { 4 }).clamp(2, INDENT_MAX);
         let sorts_keys = named.get::<Option<bool>>("sort_keys")?.unwrap_or(true);
         // No line is ever folded.
         named.get::<Option<usize>>("width")?;

@@ -5,6 +5,7 @@ pub(crate) mod collection_filters;
 pub(crate) mod filters;
 mod format_filters;
 mod key_filters;
+mod random_filters;
 mod text_filters;
 
 pub(crate) use filters::{NAMES, add as configure};

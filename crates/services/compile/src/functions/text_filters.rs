@@ -146,7 +146,14 @@ fn find_all(text: Cow<'_, str>, pattern: &str, named: Kwargs) -> Result<Value, T
 }
 
 /// Compares runs of digits as numbers, and other runs as text.
-fn compare_versions(version: Cow<'_, str>, other: Cow<'_, str>, operator: Option<&str>) -> Result<bool, TemplateError> {
+fn compare_versions(
+    version: Cow<'_, str>,
+    other: Cow<'_, str>,
+    operator: Option<&str>,
+    named: Kwargs,
+) -> Result<bool, TemplateError> {
+    let operator = named.get::<Option<&str>>("operator")?.or(operator);
+    named.assert_all_used()?;
     let parts = |text: &str| -> Vec<Result<u128, String>> {
         let runs = text
             .split('.')

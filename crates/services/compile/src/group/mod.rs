@@ -14,15 +14,16 @@ use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_val
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
 use muster_plan::OpenPort;
 use muster_provider::HostFolder;
-use muster_recipe::{CopySource, HookKind, HookSpec};
+use muster_recipe::{CopySource, HookKind, HookSpec, is_named_condition};
 use muster_spec::{CloudInit, ClusterSpec, GroupSpec, HostSpec};
 use muster_types::NodeName;
 
 use super::RecipeSettings;
 use super::context::{Listening, Origin};
+use super::from_recipe::conditions::{self, Decisions, Verdict};
 use super::from_recipe::list::RoleNeed;
 use super::from_recipe::named_values::{Conditions, Entries};
-use super::from_recipe::pieces::{self, Piece, PieceSource, Shape};
+use super::from_recipe::pieces::{self, Inner, Piece, PieceSource, Shape};
 use super::from_recipe::{FromRecipes, OfRecipe, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
@@ -98,8 +99,7 @@ pub(crate) struct PreparedRecipe {
     /// The part of `health` with database logins, whose templates may use secrets.
     pub(crate) logins: Option<Prepared>,
     pub(crate) named_values: Entries,
-    /// The names of the conditions that hold, with as many entries as `vars`.
-    conditions: Vec<BTreeSet<String>>,
+    conditions: Decisions,
 }
 
 /// A cloud-config with the variable that it depends on.
@@ -109,11 +109,14 @@ pub(crate) struct Part {
     pub(crate) recipe: usize,
     pub(crate) source: PieceSource,
     when: Option<String>,
+    /// The conditions that the rendering for a node decides, also for each item.
+    pub(crate) conditions: Vec<Prepared>,
+    pub(crate) inner: Inner<Part>,
     /// What it is repeated for.
     pub(crate) each: Option<Prepared>,
     pub(crate) shape: Shape,
     /// Its key in `files`.
-    path: Option<String>,
+    pub(crate) path: Option<String>,
     pub(crate) tree: Prepared,
     /// See `Piece::copy`.
     pub(crate) copy: Option<CopySource>,
@@ -188,26 +191,28 @@ impl Group {
         listed.map(|(_, index)| index).or_else(|| node.index()).unwrap_or(1)
     }
 
-    /// Whether a node gets a part with this condition.
+    /// Whether a node may get a part with this condition.
     fn holds(&self, recipe: usize, when: Option<&String>, index: u32) -> bool {
-        when.is_none_or(|name| {
-            let conditions = &self.recipes[recipe].conditions;
-            conditions.get(position(index)).or(conditions.last()).is_some_and(|holding| holding.contains(name))
-        })
+        when.is_none_or(|name| self.recipes[recipe].conditions.may_hold(position(index), name))
     }
 
     pub(crate) fn parts(&self, index: u32) -> impl Iterator<Item = &Part> {
         self.parts.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
     }
 
+    pub(crate) fn has_conditions_for_nodes(&self) -> bool {
+        self.parts.iter().any(|part| !part.conditions.is_empty() || !matches!(part.inner, Inner::None))
+    }
+
     pub(crate) fn declarations(&self, index: u32) -> impl Iterator<Item = &Part> {
         self.declarations.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
     }
 
-    /// Files and trees that a variable has switched off, or whose list may be empty.
+    /// Files and trees that a condition may switch off, or whose list may be empty.
     pub(crate) fn left_out(&self, index: u32) -> Vec<(&str, Option<&CopySource>)> {
+        let is_optional = |part: &Part| part.each.is_some() || !part.conditions.is_empty();
         let parts =
-            self.parts.iter().filter(|part| part.each.is_some() || !self.holds(part.recipe, part.when.as_ref(), index));
+            self.parts.iter().filter(|part| is_optional(part) || !self.holds(part.recipe, part.when.as_ref(), index));
         parts.filter_map(|part| Some((part.path.as_deref()?, part.copy.as_ref()))).collect()
     }
 
@@ -322,8 +327,9 @@ impl GroupBuilder<'_, '_> {
         given.for_owner.lifts_protection = spec.keep == Some(false);
         given.for_owner.is_disposable = spec.is_disposable();
         given.for_owner.ports = ports.iter().copied().collect();
+        let (parts, declarations) = (self.parts(pieces, &given.each), self.parts(given.declarations, &given.each));
         Group {
-            parts: self.parts(pieces),
+            parts,
             provider: Value::from(choice.provider.as_str()),
             ports: ports.into(),
             public_ports: [spec.ports.clone(), given.public_ports].concat(),
@@ -340,7 +346,7 @@ impl GroupBuilder<'_, '_> {
             certificates: self.prepare_each(given.certificates),
             data: self.prepare_each(given.data),
             backups: self.prepare_each(given.backups),
-            declarations: self.parts(given.declarations),
+            declarations,
             open_ports: BTreeSet::new(),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
             for_owner: Arc::new(given.for_owner),
@@ -373,11 +379,11 @@ impl GroupBuilder<'_, '_> {
             .iter()
             .any(|name| self.sources.iter().any(|(_, text)| text.contains(name)));
 
-        let OfRecipe { vars, late_vars, conditions, .. } = &mut given.each[0];
-        conditions.resize_with(vars.len(), BTreeSet::new);
+        let OfRecipe { vars, late_vars, conditions: decisions, .. } = &mut given.each[0];
         for when in roles.iter().flat_map(muster_recipe::Role::conditions) {
-            for ((vars, late), holding) in vars.iter().zip(&*late_vars).zip(&mut *conditions) {
-                let Some(value) = vars.get(&when.value) else {
+            for (kind, (vars, late)) in vars.iter().zip(&*late_vars).enumerate() {
+                let named = conditions::of_variable(when, vars, late.has(&when.value), self.diagnostics);
+                if named.is_none() && is_named_condition(&when.value) {
                     let message = format!(
                         "`when` refers to `{}`, which is not a variable of all nodes of `{}`",
                         when.value, spec.name
@@ -387,37 +393,43 @@ impl GroupBuilder<'_, '_> {
                         Diagnostic::error(codes::TEMPLATE_UNDEFINED, message, hint).at(when.span, "no such variable"),
                     );
                     break;
-                };
-                self.diagnostics.extend(variables::check_condition(when, vars, late.has(&when.value)));
-                holding.extend(to_plain_value(value).is_true().then(|| pieces::group_condition(&when.value)));
+                }
+                let verdict = named.unwrap_or_else(|| Verdict::ForNode(conditions::template(when)));
+                decisions.add(kind, pieces::group_condition(&when.value), verdict);
             }
         }
-        pieces::of_group(&roles)
+        pieces::of_group(&roles, self.diagnostics)
     }
 
-    fn parts(&mut self, pieces: Vec<Piece>) -> Vec<Part> {
-        let parts = pieces.into_iter().filter_map(|piece| {
-            let tree = if piece.is_foreign {
-                self.templates.prepare_ours(&piece.tree, &NAMES, self.sources, self.diagnostics)?
-            } else {
-                self.prepare(&piece.tree)?
-            };
-            let each = match &piece.each {
-                Some(list) => Some(self.prepare(list)?),
-                None => None,
-            };
-            Some(Part {
-                each,
-                shape: piece.shape,
-                recipe: piece.recipe,
-                source: piece.source,
-                when: piece.when,
-                path: piece.path,
-                copy: piece.copy,
-                tree,
-            })
-        });
-        parts.collect()
+    fn parts(&mut self, pieces: Vec<Piece>, recipes: &[OfRecipe]) -> Vec<Part> {
+        pieces.into_iter().filter_map(|piece| self.part(piece, recipes)).collect()
+    }
+
+    fn part(&mut self, piece: Piece, recipes: &[OfRecipe]) -> Option<Part> {
+        let Piece { when, condition, inner, each, shape, path, tree, copy, is_foreign, recipe, source } = piece;
+        let tree = if is_foreign {
+            self.templates.prepare_ours(&tree, &NAMES, self.sources, self.diagnostics)?
+        } else {
+            self.prepare(&tree)?
+        };
+        let each = match &each {
+            Some(list) => Some(self.prepare(list)?),
+            None => None,
+        };
+        let undecided = when.as_ref().and_then(|when| recipes[recipe].conditions.for_nodes(when));
+        let conditions = undecided.into_iter().chain(&condition).map(|it| self.prepare(it)).collect::<Option<_>>()?;
+
+        let mut inner_parts = |pieces: Vec<Piece>| {
+            self.parts(pieces.into_iter().map(|piece| Piece { recipe, source, ..piece }).collect(), recipes)
+        };
+        let inner = match inner {
+            Inner::None => Inner::None,
+            Inner::Entries(entries) => Inner::Entries(inner_parts(entries)),
+            Inner::Choices(all) => {
+                Inner::Choices(all.into_iter().map(|(name, files)| (name, inner_parts(files))).collect())
+            }
+        };
+        Some(Part { recipe, source, when, conditions, inner, each, shape, path, tree, copy })
     }
 
     fn given(&mut self, group: &GroupSpec, choice: &Placement, vars: &[Tree]) -> FromRecipes {

@@ -10,6 +10,7 @@ use muster_doc::template::Value;
 use muster_types::NodeName;
 
 use crate::context::{ClusterView, Scope, noting};
+use crate::from_recipe::pieces::Inner;
 use crate::group::Part;
 use crate::render::{parts, rules};
 use crate::{Compiled, Members};
@@ -21,17 +22,21 @@ impl Compiled {
         config.filter(|_| asked.missing.is_empty())
     }
 
-    fn released_config(&self, name: &NodeName, view: &Arc<ClusterView>) -> Option<Tree> {
+    fn released_config<'g>(&'g self, name: &NodeName, view: &Arc<ClusterView>) -> Option<Tree> {
         let node = Arc::clone(view.node(name.as_str())?);
         if let Some(renderer) = &self.renderer {
             return self.foreign_config(renderer.as_ref(), &node, view, true).ok().map(|config| config.config);
         }
         let group = self.groups.get(&node.group)?;
         let mut found = Vec::new();
-        let render = |part: &Part| {
+        let render = |part: &'g Part| {
+            if !matches!(part.inner, Inner::None) {
+                return Ok(Vec::new());
+            }
             let vars = group.plain_vars(part.recipe, group.index_of(name));
             let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, part.recipe, view) });
-            parts::shaped(part, self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)?)
+            let trees = parts::shaped(part, self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)?)?;
+            Ok(trees.into_iter().map(|tree| (part, tree)).collect())
         };
         let mut config = self.config(name, group, render, &mut found);
         rules::extract(&mut config, group, group.index_of(name), &mut found);

@@ -4,6 +4,7 @@
 use muster_doc::template::{Prepared, Templates, Value, holds_template, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
+use super::variables::bare_names::with_variables;
 use super::variables::empty::EmptyVariables;
 use super::variables::{self, Early, LateVariables};
 use crate::functions::NAMES;
@@ -31,11 +32,8 @@ impl EarlyRender<'_> {
             let none = Tree { node: Node::Map(Vec::new()), span: file.span };
             let (vars, late) =
                 variables::resolve(vars.unwrap_or(&none), Early { cluster, group, sources }, &mut Vec::new());
-            pairs.push((
-                "vars",
-                LateVariables::new(&vars, &late, sources).over(to_value(&vars), Value::from_pairs(pairs.clone())),
-            ));
-            Value::from_pairs(pairs)
+            let scope = Value::from_pairs(pairs);
+            with_variables(scope.clone(), LateVariables::new(&vars, &late, sources).over(to_value(&vars), scope))
         };
         let entries = entries.iter().map(|(key, value)| {
             let value = match key.text.as_str() {
@@ -120,7 +118,8 @@ impl EarlyRender<'_> {
     fn render_prepared(&mut self, prepared: &Prepared, context: &Value) -> Result<Tree, Vec<Diagnostic>> {
         let get = |name| context.get_attr(name).unwrap_or_default();
         let warnings = EmptyVariables::of(&get("vars")).written_by(|vars| {
-            let context = Value::from_pairs([("cluster", get("cluster")), ("group", get("group")), ("vars", vars)]);
+            let context =
+                with_variables(Value::from_pairs([("cluster", get("cluster")), ("group", get("group"))]), vars);
             self.templates.render(prepared, &context, self.sources).ok()
         });
         self.diagnostics.extend(warnings);

@@ -116,7 +116,11 @@ impl Compiled {
         Ok(Rendered { document, checks, user_data, outside, left_out: BTreeSet::new(), follows: false, origins })
     }
 
-    pub(crate) fn node_config(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<NodeConfig, Vec<Diagnostic>> {
+    pub(crate) fn node_config<'g>(
+        &'g self,
+        name: &NodeName,
+        view: &Arc<ClusterView>,
+    ) -> Result<NodeConfig, Vec<Diagnostic>> {
         let Some((node, group)) = view.node(name.as_str()).and_then(|node| {
             let group = self.groups.get(&node.group)?;
             Some((Arc::clone(node), group))
@@ -135,9 +139,9 @@ impl Compiled {
         let mut unit_checks = vec![Vec::new(); group.recipes.len()];
         let mut user_lists = Vec::new();
         let mut units = data::Units::started(&origins);
-        let render = |part: &Part| {
+        let render = |part: &'g Part| {
             let trees = self.noting_derived(view, || self.render_part(part, &scopes[part.recipe]))?;
-            for tree in &trees {
+            for (part, tree) in &trees {
                 origins::add_part(&mut origins, group, part, tree);
                 units.add_part(group, part, tree);
                 user_lists.extend(tree.get("users").cloned());
@@ -221,11 +225,11 @@ impl Compiled {
     }
 
     /// Renders the group's cloud-configs for one node and merges them.
-    pub(crate) fn config(
+    pub(crate) fn config<'g>(
         &self,
         name: &NodeName,
-        group: &Group,
-        mut render: impl FnMut(&Part) -> Result<Vec<Tree>, Vec<Diagnostic>>,
+        group: &'g Group,
+        mut render: impl FnMut(&'g Part) -> Result<Vec<parts::Config<'g>>, Vec<Diagnostic>>,
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
         let span = self.spec.name.span;
@@ -238,13 +242,13 @@ impl Compiled {
         let mut bytes = 0;
         for part in group.parts(index) {
             let trees = render(part).map_err(|found| out.extend(found)).unwrap_or_default();
-            bytes += trees.iter().map(parts::bytes_of).sum::<usize>();
-            if let Err(found) = check_rendered_bytes(bytes, trees.last().map_or(span, |tree| tree.span)) {
+            bytes += trees.iter().map(|(_, tree)| parts::bytes_of(tree)).sum::<usize>();
+            if let Err(found) = check_rendered_bytes(bytes, trees.last().map_or(span, |(_, tree)| tree.span)) {
                 out.push(found);
                 parts.clear();
                 break;
             }
-            parts.extend(trees.into_iter().map(|tree| (part, tree)));
+            parts.extend(trees);
         }
         self.place_copies(&mut parts, out);
         let mut merger = merge::Merger::default();

@@ -34,7 +34,7 @@ pub(super) fn check_of(step: &Step) -> Option<CheckKind> {
 }
 
 fn needs_version(entry: &Tree) -> bool {
-    kind_of(entry).is_some() || entry.get("on_remove").is_some()
+    kind_of(entry).is_some() || entry.get("on_remove").or(entry.get("after")).is_some()
 }
 
 fn reloads(config: &mut Tree) -> &mut [Tree] {

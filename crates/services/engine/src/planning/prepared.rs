@@ -77,6 +77,12 @@ impl Prepared {
         moving.filter_map(|node| Some((node.clone(), self.observation.machine(node)?.addresses.clone()))).collect()
     }
 
+    /// The files, trees and folders of software that the plan changes on each machine that stays.
+    pub fn changed_paths(&self) -> BTreeMap<NodeName, BTreeSet<String>> {
+        let edited = self.edits.iter().filter(|(_, planned)| !planned.is_new && planned.edit.applied.is_some());
+        edited.map(|(node, planned)| (node.clone(), planned.edit.changed_paths())).collect()
+    }
+
     /// As the providers report them now; records have those of the last run that has changed the node.
     pub fn other_addresses(&self) -> BTreeMap<NodeName, OtherAddresses> {
         self.known.members.0.iter().map(|(node, member)| (node.clone(), member.values.addresses)).collect()

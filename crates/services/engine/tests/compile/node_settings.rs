@@ -106,3 +106,31 @@ fn a_group_can_take_away_what_a_recipe_gives_a_user() {
         "{steps:?}"
     );
 }
+
+#[test]
+fn commands_precede_the_units_that_they_prepare() {
+    let files = "files: { /srv/app/a: x, /etc/db: x }, units: { app: { files: [/srv/app] }, db: { files: [/etc/db] } }";
+    let order = |more: &str| {
+        let ids = ids(&compiled(&cluster(&format!("{files}, {more}"))), "web-1").replace(".service", "");
+        ids.split(' ').filter_map(|id| id.strip_suffix(']')?.rsplit('[').next()).skip(2).collect::<Vec<_>>().join(" ")
+    };
+    let reload = |keys: &str| format!("reload: [{{ name: run, files: [/srv/app/a], {keys} }}]");
+    assert_eq!(order(&reload("command: migrate")), "run app db");
+    assert_eq!(order(&reload("command: migrate, after: db")), "db run app");
+    assert_eq!(order(&reload("command: warm, after: app")), "app db run");
+    assert_eq!(order(&reload("command: check && systemctl kill app")), "app db run");
+    assert_eq!(order("ensure: { new: { test: t, command: c, after: db, before: app } }"), "db new app");
+
+    let circle = "ensure: { a: { test: t, command: c, after: db, before: app }, b: { test: t, command: c, after: app, before: db } }";
+    assert!(refused(&cluster(&format!("{files}, {circle}")))[0].message.contains("which starts first"));
+}
+
+#[test]
+fn the_options_of_a_repository_share_one_pair_of_brackets() {
+    let source = "[arch=amd64 signed-by=/other.gpg] https://example.org/debian stable main";
+    let compiled =
+        compiled(&cluster(&format!("repositories: {{ v: {{ source: '{source}', key: 'https://example.org/k' }} }}")));
+    let StepKind::Repository(repository) = steps(&compiled, "web-1").remove(0).kind else { panic!("it comes first") };
+    let line = "deb [signed-by=/etc/apt/keyrings/v.asc arch=amd64] https://example.org/debian stable main\n";
+    assert_eq!(String::from_utf8_lossy(&repository.list_file().content), line);
+}

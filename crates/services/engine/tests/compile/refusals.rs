@@ -58,7 +58,7 @@ fn mistakes_in_conditions_and_values_are_refused() {
     for (right, wrong, message) in [
         ("when: is_public", "when: is_pubilc", "did you mean `is_public`"),
         ("when: is_public", "description: pages", "when: backups"),
-        ("when: is_public", "when: '{{ vars.mode }}'", "no such variable"),
+        ("when: is_public", "when: '{{ vars.mode }} or {{ x }}'", "without braces"),
         ("vars.mode ==", "node.name ==", "cannot be decided"),
         ("source: text", "source: text, when: mode", "a second condition"),
         ("unused:", "mode:", "both a variable"),

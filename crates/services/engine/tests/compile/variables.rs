@@ -133,10 +133,32 @@ fn templates_see_the_inventory_and_a_recipe_warns_of_its_variables() {
 }
 
 #[test]
-fn a_condition_in_a_variable_is_false_or_refused() {
+fn a_condition_in_a_variable_is_decided_by_its_value() {
     let folded =
         cluster("vars:\n  a: false\n  b: >\n    {{ vars.a and true }}", "{{ 'open' if vars.b else 'closed' }}");
     assert_eq!(content(&compiled(&folded)), "closed");
     let late = "cluster: lab\nsecrets: { s: env:S }\nvars: { b: '{{ secrets.s | bool }}' }\ngroups: { web: { files: { /a: { content: a, when: b } } } }";
-    assert!(refused(late)[0].message.contains("cannot be decided"));
+    for (secret, has_file) in [("yes", true), ("no", false)] {
+        let mut compiled = compiled(late);
+        compiled.give_secrets(Secrets::from_iter([("s".to_owned(), Redacted::new(secret.to_owned()))]));
+        assert_eq!(rendered(&compiled, "web-1").document.file("/a").is_some(), has_file);
+    }
+}
+
+/// The texts are those that ansible-core 2.19 writes.
+#[test]
+fn lists_and_mappings_can_be_changed_as_in_ansible() {
+    let list = "{% set all = [] %}{% for n in [1, 2] %}{% set _ = all.append({'n': n}) %}{% endfor %}\
+                {% set _ = all.extend([3]) %}{{ all | to_json }} {{ all | length }} {{ all[-1] }}";
+    let mapping = "{% set all = {'b': 1} %}{% for n in 'ab' %}{% if all.update({n: 2}) %}x{% endif %}{% endfor %}\
+                   {% for k, v in all.items() %}{{ k }}{{ v }}{% endfor %}";
+    let cases =
+        [(list, r#"[{"n": 1}, {"n": 2}, 3] 3 3"#), (mapping, "b2a2"), ("# {{ ansible_managed }}", "# Ansible managed")];
+    for (template, expected) in cases {
+        assert_eq!(content(&compiled(&cluster("", template))), expected);
+    }
+    for (template, words) in [("{% set a = [] %}{{ a.append([a]) }}", "contain itself"), ("{{ 60 | random }}", "seed")]
+    {
+        assert!(refused(&cluster("", template))[0].message.contains(words), "{template}");
+    }
 }

@@ -26,7 +26,8 @@ impl<'a, 'p> Resource<AroundNodes<'a, 'p>> for Services {
 
     fn plan(&self, inputs: &'p PlanInputs<'a, 'p>, seen: Self::Seen) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, extent, nodes, .. } = *inputs;
-        let services = seen.map(|seen| ServicePlan::new(seen, &cluster.compiled, nodes, extent)).transpose()?;
+        let plan = |seen| ServicePlan::new(seen, &cluster.compiled, nodes, extent, &inputs.changed_paths);
+        let services = seen.map(plan).transpose()?;
         let changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
         let orders = Update { plan: services.clone(), nodes: nodes.clone(), cluster, context };
         Ok(ResourcePlan { services, ..ResourcePlan::of(changes) }.with_orders(orders))
@@ -68,6 +69,10 @@ impl Orders for Update<'_> {
                 };
                 let moving = services::before_first_round(execution.engine, &cluster.compiled, (nodes, &last), context);
                 execution.token.run_until_cancelled(Box::pin(moving)).await.transpose()?;
+                if let Some(plan) = plan.as_ref().filter(|_| !execution.has_stopped) {
+                    let marking = Box::pin(plan.begin_updates_of_files(&cluster.opened, context));
+                    services::warn(execution.token.run_until_cancelled(marking).await.unwrap_or(Ok(())), context);
+                }
             }
             Stage::AfterNodes if execution.has_stopped => {
                 services::after_nodes_changed(&cluster.opened, context).await;

@@ -155,6 +155,7 @@ impl<'a> FileGoal<'a> {
             nodes: prepared.plan(),
             moved: prepared.moved_addresses(),
             other_addresses: prepared.other_addresses(),
+            changed_paths: prepared.changed_paths(),
             applied: applied.as_ref(),
         };
         let mut resources = resources::plan(&inputs).await?;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::line_file::{Label, LineFile, Scope, folded, header};
+use regex::bytes::Regex;
+
+use super::line_file::{Label, Line, LineFile, Scope, bare, folded, header};
 use super::line_rule::{Ambiguous, LineChange, LineHistory, LineRule};
 
 /// Finds the lines that the file has of the plain rules that are still to be applied.
@@ -29,8 +31,15 @@ impl LineFile {
         assert_eq!(rules.len(), known.len());
         let mut later = LaterLines::new(rules, self);
         let mut changes = Vec::new();
+        let mut followers: BTreeMap<Option<&str>, BTreeSet<Line>> = BTreeMap::new();
         for (index, (rule, known)) in rules.iter().zip(known).enumerate() {
-            let change = rule.apply(self, known.as_ref(), |file, scope| later.first(index, file, scope))?;
+            let siblings = followers.entry(rule.after.as_deref()).or_default();
+            let next = |file: &Self, scope: &Scope| match &rule.after {
+                Some(pattern) => file.place_after(pattern, scope, siblings),
+                None => later.first(index, file, scope),
+            };
+            let change = rule.apply(self, known.as_ref(), next)?;
+            siblings.extend(change.added.iter().filter(|_| rule.after.is_some()).cloned());
             later.note(index, &change);
             changes.push(change);
         }
@@ -43,13 +52,20 @@ impl LineFile {
         }
         Ok(changes)
     }
+
+    /// The position behind the last match, and behind the lines of earlier rules that follow it. `None` stands for the end.
+    fn place_after(&self, pattern: &str, scope: &Scope, siblings: &BTreeSet<Line>) -> Option<usize> {
+        let (pattern, lines) = (Regex::new(pattern).ok()?, self.lines());
+        let last = scope.positions().rfind(|at| pattern.is_match(bare(&lines[*at])))?;
+        (last + 1..lines.len()).find(|at| !siblings.contains(&lines[*at]))
+    }
 }
 
 impl<'a> LaterLines<'a> {
     fn new(rules: &'a [LineRule], file: &LineFile) -> Self {
         let mut later = Self { rules, sections: BTreeMap::new(), last_rules: BTreeMap::new(), places: BTreeMap::new() };
         for (index, rule) in rules.iter().enumerate() {
-            if rule.is_absent || rule.key.is_some() || rule.pattern.is_some() {
+            if rule.is_absent || rule.key.is_some() || rule.pattern.is_some() || rule.after.is_some() {
                 continue;
             }
             let plain = later.sections.entry(rule.section.as_deref()).or_default();

@@ -8,6 +8,7 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::line_file::{Line, LineFile, Scope, are_equal, bare, header};
+use super::line_groups::expand;
 use super::line_start::first_word;
 use super::removed_lines::RemovedLines;
 use crate::fingerprint::Fingerprint;
@@ -27,6 +28,12 @@ pub struct LineRule {
     pub(super) before: Option<String>,
     /// Of the key.
     pub(super) ignores_case: bool,
+    /// A new line follows the last match of this expression.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) after: Option<String>,
+    /// Whether its line refers to the groups of `pattern`. It is then never added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) uses_groups: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +64,9 @@ pub struct LineHistory {
     /// Whether the file had one of its texts already.
     #[serde(default)]
     had_text: bool,
+    /// The line whose groups its newest text has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source: Option<Line>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +134,8 @@ impl LineRule {
         next: impl FnOnce(&LineFile, &Scope) -> Option<usize>,
     ) -> Result<LineChange, Ambiguous> {
         let scope = self.scope(file);
+        // Such a rule has found no line so far.
+        let known = known.filter(|known| !self.uses_groups || !known.written.is_empty());
         let mut found = self.matches(file, &scope, known);
         if !self.is_absent {
             found = self.choose(file, found)?;
@@ -141,8 +153,11 @@ impl LineRule {
             for run in found.chunk_by(|at, following| at + 1 == *following).rev() {
                 file.splice(run[0]..run[0] + run.len(), Vec::new());
             }
-        } else {
-            added = self.new_lines(file, removed.first());
+        } else if !self.uses_groups || !found.is_empty() {
+            added = match removed.first().filter(|_| self.uses_groups) {
+                Some(old) => vec![self.with_groups(file, old, &mut history)],
+                None => self.new_lines(file, removed.first()),
+            };
             match found.first() {
                 Some(_) if are_equal(&removed, &added) => added.clone_from(&removed),
                 Some(&at) => file.splice(at..at + found.len(), added.clone()),
@@ -160,6 +175,15 @@ impl LineRule {
             history.written.truncate(WRITTEN_MAX);
         }
         Ok(LineChange { overwrites_edit: !is_known && removed != added, removed, added, history })
+    }
+
+    /// The text is never made from the rule's own result, so it does not grow with each run.
+    fn with_groups(&self, file: &LineFile, found: &Line, history: &mut LineHistory) -> Line {
+        let is_own = history.written.iter().flatten().any(|own| bare(own) == bare(found));
+        let source = history.source.take().filter(|_| is_own).unwrap_or_else(|| found.clone());
+        let text = self.pattern.as_deref().zip(self.text()).and_then(|(it, text)| expand(it, &text, bare(&source)));
+        history.source = Some(source);
+        text.map_or_else(|| found.clone(), |text| [&text, file.line_break()].concat())
     }
 
     /// The lines that count, with the header of the section.
@@ -297,6 +321,7 @@ impl LineHistory {
             has_added_section: false,
             has_added_line_break: false,
             had_text: false,
+            source: None,
         }
     }
 

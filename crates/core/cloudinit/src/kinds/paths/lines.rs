@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_doc::Tree;
 use muster_types::Redacted;
 
+use super::line_groups::unknown_group;
 use super::line_rule::{LineRule, Wanted};
 use crate::Source;
 use crate::access::Entry;
@@ -16,7 +17,8 @@ use crate::kinds::{Declared, Execution, Listed, Output, Position, Purpose, Watch
 use crate::read::list::ListEntry;
 use crate::step::{Class, Step, StepHash};
 
-const RULE_KEYS: [&str; 8] = ["line", "match", "key", "value", "separator", "section", "before", "absent"];
+const RULE_KEYS: [&str; 10] =
+    ["line", "match", "groups", "key", "value", "separator", "section", "before", "after", "absent"];
 /// What follows such a line of sshd applies only to some connections.
 const SSHD_CONDITION: &str = r"(?i-u)^\s*Match\s";
 
@@ -26,12 +28,15 @@ pub struct Lines {
     pub rules: Vec<LineRule>,
     /// Shell commands that must accept the new file.
     pub validators: Vec<Redacted<String>>,
+    /// Whether a step of its own first creates the file, if that is missing.
+    pub(crate) is_created: bool,
 }
 
 impl Lines {
     /// Adds what another entry says about the same file.
     pub(crate) fn join(&mut self, other: Self) {
         self.rules.extend(other.rules);
+        self.is_created |= other.is_created;
         for validator in other.validators {
             if self.validators.last() != Some(&validator) {
                 self.validators.push(validator);
@@ -55,7 +60,8 @@ impl Lines {
 impl Declared for Lines {
     fn hash(&self) -> StepHash {
         let add = |print: Fingerprint, rule: &LineRule| {
-            print.text("rule", &rule.id()).optional("line", rule.text().as_deref())
+            let print = print.text("rule", &rule.id()).optional("line", rule.text().as_deref());
+            if rule.uses_groups { print.flag("groups", true) } else { print }
         };
         self.rules.iter().fold(Fingerprint::new("lines").text("path", &self.path), add).finish()
     }
@@ -78,7 +84,7 @@ impl Declared for Lines {
 }
 
 impl Listed for Lines {
-    const KEYS: &[&str] = &["lines", "validate"];
+    const KEYS: &[&str] = &["lines", "validate", "create"];
     const CLASS: Class = Class::Converge;
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -100,7 +106,8 @@ impl Listed for Lines {
             }
         }
         let validator = fields.optional_text(entry.tree, "validate").filter(|text| !text.trim().is_empty());
-        Some(Self { path, rules, validators: validator.map(Redacted::new).into_iter().collect() })
+        let is_created = fields.flag(entry.tree, "create", false);
+        Some(Self { path, rules, validators: validator.map(Redacted::new).into_iter().collect(), is_created })
     }
 
     fn position(&self) -> Position {
@@ -161,7 +168,23 @@ fn read_rule(fields: &mut Fields, item: &Tree, path: &str) -> Option<LineRule> {
     let before = expression(fields, item, "before")
         .or_else(|| (is_of_sshd && !is_condition && !is_absent).then(|| SSHD_CONDITION.to_owned()));
     let section = fields.optional_text(item, "section").map(|name| name.trim_matches(['[', ']']).to_owned());
-    Some(LineRule { wanted, is_absent, pattern, key, section, before, ignores_case: is_of_sshd })
+    let (after, uses_groups) = (expression(fields, item, "after"), fields.flag(item, "groups", false));
+    let rule =
+        LineRule { wanted, is_absent, pattern, key, section, before, ignores_case: is_of_sshd, after, uses_groups };
+    if uses_groups {
+        check_groups(fields, item, &rule);
+    }
+    Some(rule)
+}
+
+fn check_groups(fields: &mut Fields, item: &Tree, rule: &LineRule) {
+    let message = match rule.pattern.as_ref().zip(rule.text()).filter(|_| !rule.is_absent) {
+        None => Some("`groups` needs `match` and `line`".to_owned()),
+        Some((pattern, text)) => unknown_group(pattern, &text).map(|name| format!("`match` has no group `{name}`")),
+    };
+    if let Some(message) = message {
+        fields.unsuitable(item, message, r"write it as in `{ match: '^#(Port .*)', line: '\1', groups: true }`");
+    }
 }
 
 fn expression(fields: &mut Fields, item: &Tree, key: &str) -> Option<String> {

@@ -2,6 +2,7 @@
 
 pub mod attributes;
 pub mod line_file;
+mod line_groups;
 mod line_order;
 pub mod line_rule;
 mod line_start;

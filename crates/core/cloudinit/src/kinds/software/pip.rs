@@ -11,6 +11,7 @@ use crate::fields::Fields;
 use crate::fingerprint::Fingerprint;
 use crate::kinds::earlier::Earlier;
 use crate::kinds::file::FileStep;
+use crate::kinds::owner::Owner;
 use crate::kinds::{Declared, Execution, ListEntry, Listed, Output, Position, Purpose, Watcher};
 use crate::step::{Class, Step, StepHash};
 
@@ -27,6 +28,8 @@ pub struct Pip {
     /// The hashes of the steps that fill the paths which the requirements name. `None` for the key `pip` of recipes, whose
     /// hash does not cover them.
     pub inputs: Option<Vec<String>>,
+    /// The account that runs pip, if that is not root. By default, it is the owner of the checkout or folder above.
+    pub owner: Option<Owner>,
 }
 
 impl Pip {
@@ -41,13 +44,14 @@ impl Pip {
 
     pub fn requirements_file(&self) -> FileStep {
         let content = format!("{}\n", self.requirements.trim_end_matches('\n'));
-        FileStep::plain(format!("{}/requirements.txt", self.folder), content)
+        FileStep { owner: self.owner.clone(), ..FileStep::plain(format!("{}/requirements.txt", self.folder), content) }
     }
 }
 
 impl Declared for Pip {
     fn hash(&self) -> StepHash {
         let print = Fingerprint::new("pip").text("folder", &self.folder).text("requirements", &self.requirements);
+        let print = self.owner.iter().fold(print, |print, owner| print.text("owner", &owner.to_string()));
         self.inputs.iter().flatten().fold(print, |print, input| print.text("input", input)).finish()
     }
 
@@ -69,7 +73,7 @@ impl Declared for Pip {
 }
 
 impl Listed for Pip {
-    const KEYS: &[&str] = &["requirements", "watches", "timeout"];
+    const KEYS: &[&str] = &["requirements", "watches", "owner", "timeout"];
     const CLASS: Class = Class::Converge;
 
     fn read(fields: &mut Fields, entry: ListEntry<'_>) -> Option<Self> {
@@ -81,6 +85,7 @@ impl Listed for Pip {
             timeout: entry.timeout,
             overridden: Vec::new(),
             inputs,
+            owner: entry.owner(fields),
         })
     }
 
@@ -98,6 +103,9 @@ impl Listed for Pip {
 
     fn link(&mut self, earlier: &Earlier) {
         self.overridden = earlier.files_in(&self.folder);
+        let inherited = self.inputs.as_ref().and_then(|_| earlier.owner_at(&self.folder));
+        let is_user = |owner: &Owner| owner.user.as_deref().is_some_and(|user| !matches!(user, "root" | "0"));
+        self.owner = self.owner.take().or(inherited).filter(is_user);
         let words: Vec<&str> = Self::words(&self.requirements).collect();
         let input = |step: &Step| {
             if let Some(tree) = step.copy().filter(|copy| copy.is_tree()) {

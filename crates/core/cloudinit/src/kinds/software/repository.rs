@@ -38,8 +38,18 @@ impl Repository {
         format!("/etc/apt/keyrings/{}.asc", self.name)
     }
 
+    /// The options in brackets at the start of a source, each after a space, and the rest. apt takes one pair of brackets.
+    pub(crate) fn split_options(source: &str) -> (String, &str) {
+        let Some((options, rest)) = source.trim_start().strip_prefix('[').and_then(|it| it.split_once(']')) else {
+            return (String::new(), source);
+        };
+        let kept = options.split_whitespace().filter(|option| !option.starts_with("signed-by="));
+        (kept.flat_map(|option| [" ", option]).collect(), rest.trim_start())
+    }
+
     pub fn list_file(&self) -> FileStep {
-        let line = format!("deb [signed-by={}] {}\n", self.key_path(), self.source.trim_end_matches('\n'));
+        let (options, rest) = Self::split_options(self.source.trim_end_matches('\n'));
+        let line = format!("deb [signed-by={}{options}] {rest}\n", self.key_path());
         FileStep::plain(format!("/etc/apt/sources.list.d/{}.list", self.name), line)
     }
 

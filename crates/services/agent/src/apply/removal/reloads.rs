@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_api::{Kept, Origins, Removal};
 use muster_cloudinit::migrations::only_starts_software;
-use muster_cloudinit::{Effect, Item, Reaction, Step, Watcher, only_reloads};
+use muster_cloudinit::{Effect, Item, Reaction, Step, StepKind, Watcher, only_reloads};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -101,7 +101,8 @@ impl List {
                 self.list_started(transition.machine, &id, recipe.as_ref());
             }
 
-            let is_skipped = recipe.as_ref().is_some_and(|recipe| only_starts_software(recipe, &id));
+            let is_skipped = recipe.as_ref().is_some_and(|recipe| only_starts_software(recipe, &id))
+                || prepares_leaving_units(step, &ids, transition.machine);
             let Some(reaction) = on_removal.filter(|_| !is_skipped) else { continue };
             if let Reaction::Unit { name, .. } = &reaction {
                 files.extend(unit::removal::recorded_files(transition.machine, name));
@@ -324,6 +325,15 @@ impl List {
             self.reloads.left_units.clear();
         }
     }
+}
+
+/// Whether it is a reload that has run before units of the cluster which leave with it, as a migration does. `ids` stay.
+fn prepares_leaving_units(step: &Step, ids: &BTreeSet<&str>, machine: &Machine) -> bool {
+    let StepKind::Reload(reload) = &step.kind else { return false };
+    let leaves = |unit: &String| {
+        !ids.contains(format!("units[{unit}]").as_str()) && Ledger::on(machine).owns_unit(unit).unwrap_or(false)
+    };
+    !ids.contains(step.id.as_str()) && !reload.precedes.is_empty() && reload.precedes.iter().all(leaves)
 }
 
 fn is_at_or_below(path: &str, folders: &BTreeSet<String>) -> bool {

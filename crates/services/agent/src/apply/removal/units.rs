@@ -12,6 +12,10 @@ use crate::apply::steps::{Machine, StepError, services};
 
 impl Worker {
     pub(in crate::apply) fn prepare_units(&self) -> Result<(), Stop> {
+        // A kill may have interrupted a command.
+        if let Err(error) = unit::watched_folders::after_command(&self.shared.machine) {
+            self.run.warn(format!("units may lack the changes of an interrupted command: {}", error.one_line()));
+        }
         for (index, step) in self.document.steps.iter().enumerate() {
             if let StepKind::Unit(unit) = &step.kind {
                 unit::prepare(&self.shared.machine, unit)

@@ -171,7 +171,8 @@ pub(in crate::apply) struct Context<'a> {
     pub(in crate::apply) may_hide_files: bool,
     /// Whether files that others have changed stay as they are, as in a revert or a boot.
     pub(in crate::apply) spares_edits: bool,
-    /// A copy calls it with the paths that it is about to change, which makes their watchers due.
+    /// A copy calls it with the paths that it is about to change, which makes their watchers due. An entry of `ensure`
+    /// calls it before its command, whose paths are unknown.
     pub(in crate::apply) before_change: &'a (dyn Fn(&[PathBuf]) -> io::Result<()> + Sync),
     /// Whether the plan allows the step to remove this item.
     pub(in crate::apply) is_approved: &'a (dyn Fn(&Item) -> bool + Sync),

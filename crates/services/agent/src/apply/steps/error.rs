@@ -115,6 +115,8 @@ pub(crate) enum StepError {
     NeededPackage { name: String },
     #[error("a user can change {}, and root would run programs from there", path.display())]
     FolderOfUser { path: PathBuf },
+    #[error("{} belongs to another account than the one that runs pip", path.display())]
+    ForeignEnvironment { path: PathBuf },
     #[error("{path} has a part of this repository with another key, and apt refuses to work with both")]
     OtherSource { path: String },
     #[error("apt would remove {packages}, which the plan could not know")]
@@ -231,7 +233,10 @@ impl StepError {
             Self::LongScript { .. } => "put that text into a file, and read or run it from there",
             Self::Missing { .. } => "add the package that brings it, or create it with `content` or `folder: true`",
             Self::UnclearLines { .. } => "narrow `match`, or add `section` or `before`",
-            Self::FolderOfUser { .. } => "put the environment into a folder of root, such as one in /opt",
+            Self::FolderOfUser { .. } => {
+                "give the entry that user as its `owner`, or put it into a folder of root, such as /opt"
+            }
+            Self::ForeignEnvironment { .. } => "give the environment another path, or change its owner with `chown -R`",
             Self::TimedOut { .. } => {
                 "set a longer `timeout` if it needs more time; run programs that never end as a service or in the background"
             }

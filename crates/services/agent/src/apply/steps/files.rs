@@ -151,7 +151,7 @@ pub(super) fn update(machine: &Machine, path: &Path, content: &[u8], access: Acc
 pub(super) fn holds(machine: &Machine, file: &FileStep) -> Result<bool, StepError> {
     let Some(spot) = SafePath::find(&resolve(machine, &file.path)?)? else { return Ok(false) };
     let Some(found) = spot.found()? else { return Ok(false) };
-    if file.followed == Followed::ByWrite {
+    if file.followed == Followed::ByWrite || file.is_once {
         return Ok(true);
     }
     let whole = file.followed == Followed::No;

@@ -366,5 +366,6 @@ async fn the_plan_asks_only_about_a_commit_that_deletes_files_of_the_host_or_can
 
     let preview = agent.edit(&checkout("code", commits[3])).await;
     assert!(asks(&preview) && preview.notices[0].effect.contains("cluster: lib/old;"), "{:?}", preview.notices);
-    assert_eq!([node.read("srv/app/lib/old"), node.read("var/backups/muster/srv/app/lib/old")], ["", "one\n"]);
+    assert!(!exists(&node.root().join("srv/app/lib/old")));
+    assert_eq!(shell(&node, "cat var/backups/muster/srv/app/lib/old/*").trim(), "one");
 }

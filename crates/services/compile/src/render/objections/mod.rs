@@ -4,6 +4,7 @@
 //! apply or check the file of a user ask for objections.
 
 mod accounts;
+mod conflicts;
 mod contents;
 mod cron;
 mod exposed_secrets;
@@ -16,6 +17,7 @@ use muster_doc::{Diagnostic, Severity, Tree, codes, emit};
 use muster_recipe::System;
 use muster_types::{GroupName, NodeName};
 
+use self::conflicts::Claims;
 use self::exposed_secrets::ExposedSecrets;
 use super::derived::noting_secrets;
 use crate::Compiled;
@@ -81,6 +83,9 @@ impl Compiled {
         let (members, samples) = self.trial_members();
         let view = self.view(&members);
         let mut nodes: BTreeSet<(NodeName, GroupName)> = samples.into_iter().collect();
+        let uses_inventory = self.sources.iter().any(|(_, text)| text.contains("node.inventory"));
+        let has_conditions_on_hosts =
+            |name| uses_inventory && self.groups.get(name).is_some_and(Group::has_conditions_for_nodes);
         // For each group of existing hosts, whether one of them is known to use apt.
         let mut hosts_with_apt = BTreeMap::new();
         for spec in &self.spec.groups {
@@ -91,8 +96,9 @@ impl Compiled {
                 let uses_apt = names.iter().flatten().filter_map(|name| systems.get(name)).any(System::uses_apt);
                 hosts_with_apt.insert(&spec.name, uses_apt);
             }
-            let distinct =
-                spec.hosts().zip(names).filter(|(host, name)| name.is_some() && known_vars.insert(emit(&host.vars)));
+            let distinct = spec.hosts().zip(names).filter(|(host, name)| {
+                name.is_some() && (known_vars.insert(emit(&host.vars)) || has_conditions_on_hosts(&spec.name))
+            });
             nodes.extend(distinct.filter_map(|(_, name)| Some((name.clone()?, spec.name.clone()))));
         }
 
@@ -112,6 +118,7 @@ impl Compiled {
     fn objections_of(&self, name: &NodeName, group: &Group, view: &Arc<ClusterView>, uses_apt: bool) -> Vec<Objection> {
         let Some(node) = view.node(name.as_str()) else { return Vec::new() };
         let mut exposed = ExposedSecrets::default();
+        let mut claims = Claims::default();
         let mut found = Vec::new();
         // A file of another program has no parts, but one cloud-config for each node.
         if self.renderer.is_some()
@@ -126,7 +133,8 @@ impl Compiled {
             let (trees, uses_secrets) =
                 noting_secrets(|| self.render_inspecting(part, &scope, |tree, probe| exposed.examine(tree, probe)));
             // The rendering for the node reports a template that fails.
-            for tree in trees.unwrap_or_default() {
+            for (part, tree) in trees.unwrap_or_default() {
+                found.extend(claims.add(group, part, &tree));
                 // A sandbox copy has random letters in place of hashes and keys.
                 if !(uses_secrets && self.is_sandbox_copy()) {
                     found.extend(accounts::check(&tree));

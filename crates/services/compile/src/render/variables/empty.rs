@@ -75,10 +75,8 @@ impl Compiled {
                         found.extend(noting(|| self.true_words_of_items(part, &scope(vars.clone()))).0);
                         found.extend(noting(|| self.true_word_in_list(part, &empty, scope)).0);
                         found.extend(empty.written_by(|vars| {
-                            Some(Tree::seq(
-                                noting(|| self.render_part(part, &scope(vars))).0.ok()?,
-                                self.spec.name.span,
-                            ))
+                            let configs = noting(|| self.render_part(part, &scope(vars))).0.ok()?;
+                            Some(Tree::seq(configs.into_iter().map(|(_, tree)| tree).collect(), self.spec.name.span))
                         }));
                     }
                     let own = hooks

@@ -1,16 +1,16 @@
 //! Renders the templates in the values of variables. Each is rendered once, from the text of the file, so no text from a node
 //! or a secret is ever evaluated.
 
+pub(crate) mod bare_names;
 pub(super) mod empty;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, holds_template, to_value};
-use muster_doc::{Diagnostic, Node, SourceMap, Span, Spanned, Tree, codes};
+use muster_doc::{Diagnostic, Node, SourceMap, Span, Tree, codes};
 use parking_lot::Mutex;
 
-use crate::functions::collection_filters::is_negative_word;
 use crate::functions::filters::{self, NAMES};
 
 /// The longest chain of variables that use each other.
@@ -106,26 +106,10 @@ fn describe(cycle: &[String]) -> String {
     format!("variables use each other in a cycle: {}", cycle.join(" → "))
 }
 
-pub(super) fn true_text_warning(name: &str, text: &str, span: Span) -> Diagnostic {
+pub(crate) fn true_text_warning(name: &str, text: &str, span: Span) -> Diagnostic {
     let message = format!("`{name}` is the text `{text}`, which counts as true in a condition");
     let hint = "write `false` without quotes; in a template, the filter `bool` also reads such words";
     Diagnostic::warning(codes::READ_BOOL, message, hint).at(span, "true here")
-}
-
-/// For a `when` that may name one of these variables.
-pub(crate) fn check_condition(when: &Spanned<String>, vars: &Tree, is_late: bool) -> Option<Diagnostic> {
-    let value = vars.get(&when.value)?;
-    let is_secret = |text: &str| {
-        text.trim_matches(['{', '}', ' ']).strip_prefix("secrets.").is_some_and(|name| !name.contains([' ', '|', '=']))
-    };
-    // Any other template gives a text or a list that is not empty.
-    if is_late && value.as_str().is_some_and(|text| text.starts_with('{') && !is_secret(text)) {
-        let message = format!("`{}` is a condition, and cannot be decided before the nodes exist", when.value);
-        let hint = "let it use only other variables, or write `each` with a list that may be empty";
-        return Some(Diagnostic::error(codes::TEMPLATE_FAILED, message, hint).at(value.span, "this value"));
-    }
-    let text = value.as_str().filter(|text| is_negative_word(text) && to_value(value).is_true())?;
-    Some(true_text_warning(&when.value, text, value.span))
 }
 
 /// Warns of the variables of recipes that a host has only in its inventory.
@@ -181,7 +165,8 @@ impl Parsed {
         let mut templates = Templates::new(filters::add);
         let variables = chosen
             .filter_map(|(key, value)| {
-                Some((key.text.clone(), templates.prepare_variable(value, &NAMES, sources, out)?))
+                let is_sibling = |name: &str| name != key.text && bare_names::is_free(name) && vars.get(name).is_some();
+                Some((key.text.clone(), templates.prepare_variable(value, (&NAMES, &is_sibling), sources, out)?))
             })
             .collect();
         Some(Arc::new(Self { templates, sources: sources.clone(), variables }))
@@ -206,7 +191,7 @@ impl OnDemand {
         }
 
         let value = Value::from_object(Self { waiting, ..self.clone() });
-        let scope = Value::from_object(WithName { scope: self.scope.clone(), name: "vars", value });
+        let scope = bare_names::with_variables(self.scope.clone(), value);
         let result = templates
             .render(template, &scope, sources)
             .map_err(|found| found.into_iter().take(1).map(|error| error.message).collect());

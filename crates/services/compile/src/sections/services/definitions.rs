@@ -62,6 +62,12 @@ fn service(field: &Field<'_>, out: &mut Findings) -> Option<Definition> {
     definition.balancer = map.field("balancer").and_then(|found| balancer(field.name, &found, out));
     definition.instances = map.field("instances").and_then(|found| instances(&found, out));
     definition.watch_ms = milliseconds(&mut map, "watch", 0..=3_600_000, out);
+    for Spanned { value, span } in map.list::<Spanned<String>>("files", true, out) {
+        if !value.starts_with('/') {
+            mistake("an item of `files` is not an absolute path", "begin it with `/`", span, out);
+        }
+        definition.files.push(value);
+    }
     let fencing = map.field("fencing").and_then(|found| found.choice(&[("lease", false), ("power", true)], out));
     definition.power_fencing = fencing.unwrap_or(false);
     let without_effect: &[&str] = match definition.program.kind {

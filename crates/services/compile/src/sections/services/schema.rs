@@ -59,6 +59,7 @@ pub(super) fn services() -> Value {
         "params": value("object", "Parameters of the OCF agent", json!({"device": "/dev/sdb"})),
         "container": text("An image for Docker or Podman on the node", "redis:7"),
         "volumes": names("Folders of the node in the container, as SOURCE:TARGET[:ro]", "/srv/redis:/data"),
+        "files": names("Declared files or folders whose edits update it, besides those that its command names", "/etc/app"),
         "user": with(text("The user that runs it", "app"), "default", "root"),
         "cwd": with(text("The working directory", "/srv/app"), "default", "/"),
         "env": value("object", "Environment variables", json!({"MODE": "production"})),

@@ -43,6 +43,9 @@ impl Applies for FileStep {
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {
         let machine = context.machine;
+        if self.is_once && files::holds(machine, self)? {
+            return Ok(Applied::default());
+        }
         Ledger::on(machine).record_target(machine.inside(&self.path))?;
         let applied = if self.append { append::apply(self, context)? } else { Applied::changed(write(machine, self)?) };
         require_read_by_sshd(machine, self)?;
@@ -81,7 +84,7 @@ fn write(machine: &Machine, file: &FileStep) -> Result<bool, StepError> {
 /// What a plan says if the host has this file or text by itself.
 fn takeover(machine: &Machine, file: &FileStep) -> Result<Option<Notice>, StepError> {
     let path = resolve(machine, &file.path)?;
-    let Some(ledger) = Ledger::of(machine) else { return Ok(None) };
+    let Some(ledger) = Ledger::of(machine).filter(|_| !file.is_once) else { return Ok(None) };
     let known = ledger.file(&path)?.unwrap_or_default();
     let is_known = known.written.is_some() || known.additions.iter().any(|addition| addition.content == file.content);
     if is_known || ledger.is_shared(&path) {

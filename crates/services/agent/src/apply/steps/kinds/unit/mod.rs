@@ -6,6 +6,7 @@ mod preparation;
 mod record;
 pub(in crate::apply) mod removal;
 pub(in crate::apply) mod takeover;
+pub(in crate::apply) mod watched_folders;
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -86,7 +87,8 @@ impl Applies for Unit {
             return Ok(Vec::new());
         }
         if self.state == UnitState::Running && status.is_active() {
-            if done.is_none() && !(self.keeps_running && inputs(machine, self, &status.id).is_empty()) {
+            let is_stale = !self.named.is_empty() && Record::read(machine, &self.name)?.is_some_and(|it| it.is_stale);
+            if is_stale || done.is_none() && !(self.keeps_running && inputs(machine, self, &status.id).is_empty()) {
                 actions.push(if self.reloads { Action::Reload } else { Action::Restart });
             } else if status.id != self.name {
                 // The step's hash covers only the drop-ins that have the name of the alias.
@@ -118,6 +120,9 @@ impl Applies for Unit {
         require_systemd(machine, self)?;
         let mut record = Record::read(machine, &self.name)?.unwrap_or_default();
         let status = systemd::status(machine, &self.name)?;
+        for path in self.unwritten.iter().filter(|path| !machine.inside(path).exists()) {
+            machine.warn(format!("it watches {path}, which does not exist"));
+        }
         let mut applied = Applied::changed(true);
         let change = change_action(machine, self, &status, &record);
         let has_finished =

@@ -8,7 +8,7 @@ mod system;
 mod taken_over;
 mod undoer;
 
-use muster_cloudinit::{AccountField, Effect, Item, Package, Packages};
+use muster_cloudinit::{AccountField, Effect, FileStep, Item, Package, Packages};
 
 pub(in crate::apply) use undoer::{Assessment, Undoer};
 
@@ -45,6 +45,12 @@ impl Undoer<'_> {
         match &effect.item {
             Item::File(path) | Item::Addition { path, .. } if self.ledger().is_redirected(&machine.inside(path))? => {
                 Ok(Assessment::Stays("a link now leads from this path to another file"))
+            }
+            // The host had it, so it was never written.
+            Item::File(path)
+                if value == FileStep::ONCE && machine.inside(path).exists() && self.recorded(path)?.is_none() =>
+            {
+                Ok(Assessment::Gone)
             }
             Item::File(path) => self.assess_file(path),
             Item::Addition { path, sha256 } => self.assess_addition(path, sha256),
@@ -171,7 +177,12 @@ impl Undoer<'_> {
             Item::Line { path, rule } => files.undo(self, path, rule)?,
             Item::Hold(name) => packages::hold::release(self.machine, name).await?,
             Item::AbsentPackage(name) => return packages::absent::undo(self, name).await,
-            Item::Command(_) | Item::Reload(_) | Item::Ensured(_) => self.run_undo(effect).await?,
+            Item::Command(_) | Item::Reload(_) => self.run_undo(effect).await?,
+            Item::Ensured(_) => {
+                unit::watched_folders::before_command(self.machine, self.wanted)?;
+                let undone = self.run_undo(effect).await;
+                unit::watched_folders::after_command(self.machine).and(undone)?;
+            }
             Item::User(_)
             | Item::Group(_)
             | Item::Home(_)

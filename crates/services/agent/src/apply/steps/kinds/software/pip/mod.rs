@@ -1,10 +1,13 @@
 //! Creates and updates a virtual environment in place, so that a failure of pip leaves the former packages working.
 
+mod account;
 mod environment;
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use account::Account;
 use async_trait::async_trait;
 use environment::{Distribution, distributions, skeleton};
 use muster_cloudinit::Pip;
@@ -20,7 +23,7 @@ use crate::apply::steps::kinds::copy::upkeep::with_files_of_trees;
 use crate::apply::steps::kinds::{Applies, Forecast, Observation, line_differences};
 use crate::apply::steps::undo::Ledger;
 use crate::apply::steps::{Applied, Context, Machine, StepError, files};
-use crate::apply::{shell, subprocess};
+use crate::apply::subprocess;
 
 const NEEDED: &str = include_str!("needed.py");
 const INSTALL: [&str; 7] =
@@ -48,6 +51,8 @@ impl Applies for Pip {
         check_folder(machine, self)?;
         take_over(context)?;
         let mut installed = Installed::read(machine, &self.item(), &self.folder)?;
+        let account = Account::of(machine, self)?;
+        installed.manifest.user = account.uid();
         let ignored = [&self.overridden[..], &context.memo.adjusted_paths].concat();
         if installed.is_of(context.step) && installed.differences(&ignored)?.is_empty() {
             return files::apply(machine, &self.requirements_file()).map(Applied::changed);
@@ -55,18 +60,18 @@ impl Applies for Pip {
 
         let damaged = prepare(&mut installed, &with_files_of_trees(machine, &ignored)?)?;
         let is_repair = installed.begin(context.step)?;
-        if let Err(error) = install(self, &installed, is_repair, context).await {
+        if let Err(error) = install(self, (&installed, &account), is_repair, context).await {
             record_interrupted(&mut installed)?;
             installed.write(Stage::Incomplete)?;
             return Err(error);
         }
 
-        let needed = needed(&installed).await;
+        let needed = needed(&installed, &account).await;
         let is_needed = |package: &Distribution| needed.as_ref().is_none_or(|needed| needed.contains(&package.name));
         let staying: Vec<_> = distributions(&installed.folder).into_iter().filter(is_needed).collect();
         // pip takes a package for complete as long as it has its metadata.
         for package in staying.iter().filter(|package| damaged.contains(&package.metadata)) {
-            reinstall(self, &installed, package, context).await?;
+            reinstall(self, (&installed, &account), package, context).await?;
         }
 
         // Only recorded files are deleted: after a kill, somebody else may have installed the other packages.
@@ -101,9 +106,13 @@ impl Applies for Pip {
     }
 }
 
-/// Root runs the environment's programs, so no other user may be able to replace them.
+/// No other user may be able to replace the programs that root runs. A user cannot change an environment of root.
 fn check_folder(machine: &Machine, pip: &Pip) -> Result<(), StepError> {
     let folder = machine.inside(&pip.folder);
+    if let Some(uid) = Account::of(machine, pip)?.uid() {
+        let is_foreign = folder.metadata().is_ok_and(|found| found.uid() != uid);
+        return if is_foreign { Err(StepError::ForeignEnvironment { path: folder }) } else { Ok(()) };
+    }
     let existing = folder.ancestors().find(|above| above.exists()).unwrap_or(&folder);
     if pip.inputs.is_none() || is_guarded_folder(existing).map_err(StepError::read(existing))? {
         return Ok(());
@@ -139,7 +148,7 @@ fn prepare(installed: &mut Installed<'_>, ignored: &BTreeSet<String>) -> Result<
 
 async fn install(
     pip: &Pip,
-    installed: &Installed<'_>,
+    (installed, account): (&Installed<'_>, &Account),
     is_repair: bool,
     context: &mut Context<'_>,
 ) -> Result<(), StepError> {
@@ -155,9 +164,10 @@ async fn install(
                 installed.save_edited(&name)?;
             }
         }
-        subprocess::succeed(context, "python3", &["-m", "venv", &folder]).await?;
+        let (program, arguments) = account.command_line("python3", &["-m", "venv", &folder]);
+        subprocess::succeed(context, program, &arguments.iter().map(String::as_str).collect::<Vec<_>>()).await?;
     }
-    run_pip(installed, &["-r", &format!("{folder}/requirements.txt")], context).await
+    run_pip((installed, account), &["-r", &format!("{folder}/requirements.txt")], context).await
 }
 
 fn note_others(installed: &mut Installed<'_>) {
@@ -174,7 +184,7 @@ fn note_others(installed: &mut Installed<'_>) {
 
 async fn reinstall(
     pip: &Pip,
-    installed: &Installed<'_>,
+    (installed, account): (&Installed<'_>, &Account),
     package: &Distribution,
     context: &mut Context<'_>,
 ) -> Result<(), StepError> {
@@ -183,13 +193,17 @@ async fn reinstall(
         pip.requirements.lines().map(str::trim).filter(|line| line.starts_with('-') && !line.starts_with("--hash"));
     let mut text: String = options.flat_map(|line| [line, "\n"]).collect();
     text.extend([&package.requirement(&installed.folder), "\n"]);
-    let path = context.scratch.join("requirements.txt");
-    shell::write_private(&path, &text).map_err(StepError::write(&path))?;
-    run_pip(installed, &["--force-reinstall", "--no-deps", "-r", &path.to_string_lossy()], context).await
+    let file = account.private_file(context.scratch, &text)?;
+    run_pip((installed, account), &["--force-reinstall", "--no-deps", "-r", &file.path().to_string_lossy()], context)
+        .await
 }
 
-async fn run_pip(installed: &Installed<'_>, arguments: &[&str], context: &mut Context<'_>) -> Result<(), StepError> {
-    let command = subprocess::command(&installed.folder.join("bin/python3"), &[&INSTALL, arguments].concat());
+async fn run_pip(
+    (installed, account): (&Installed<'_>, &Account),
+    arguments: &[&str],
+    context: &mut Context<'_>,
+) -> Result<(), StepError> {
+    let command = account.command(&installed.folder.join("bin/python3"), &[&INSTALL, arguments].concat());
     match subprocess::run(context, command).await? {
         0 => Ok(()),
         code => Err(StepError::Exit { program: "pip install".to_owned(), code }),
@@ -197,8 +211,8 @@ async fn run_pip(installed: &Installed<'_>, arguments: &[&str], context: &mut Co
 }
 
 /// The names of the packages that the requirements or the packages of others need. `None` if that is unknown.
-async fn needed(installed: &Installed<'_>) -> Option<BTreeSet<String>> {
-    let mut command = subprocess::command(&installed.folder.join("bin/python3"), &["-I", "-c", NEEDED]);
+async fn needed(installed: &Installed<'_>, account: &Account) -> Option<BTreeSet<String>> {
+    let mut command = account.command(&installed.folder.join("bin/python3"), &["-I", "-c", NEEDED]);
     command.arg(installed.folder.join("requirements.txt")).args(&installed.manifest.of_others);
     let output = blocking(move || subprocess::output_of(command)).await;
     if output.is_err() && !installed.manifest.entries.is_empty() {

@@ -1,5 +1,7 @@
 //! Runs a command if its test fails. Its `undo` runs only if that command has made the test pass.
 
+mod followers;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -96,6 +98,7 @@ impl Applies for Ensure {
         }
 
         check_length(self, "command", &self.command)?;
+        (context.before_change)(&[]).map_err(StepError::Journal)?;
         record.has_run = true;
         record.write(machine, self, Origin::Started)?;
         let result = run_script(context, &self.script(&self.command)).await;
