@@ -36,7 +36,7 @@ fn a_command_and_its_undo_restart_the_unit_that_watches_their_folder() {
 
 #[test]
 fn commands_precede_the_unit_and_a_migration_does_not_run_when_it_leaves() {
-    let lab = Lab::new(1);
+    let lab = Lab::used(1);
     lab.sandbox.write("recipes/app/recipe.yaml", APP);
     let up = |version: u8| {
         lab.up_with(&format!(
