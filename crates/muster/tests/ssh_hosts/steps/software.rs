@@ -52,7 +52,7 @@ fn software_of_a_recipe_is_updated_repaired_and_removed() {
 fn a_python_package_with_only_a_setup_script_is_removed() {
     let lab = Lab::used(1);
     lab.publish_software();
-    lab.up_with(&format!("pip: {{ /opt/env: [--no-index, --find-links={VENDOR}, plain] }}")).success();
+    lab.up_with(&format!("files: {{ /opt/env: {{ pip: [--no-index, --find-links={VENDOR}, plain] }} }}")).success();
     assert_eq!(
         lab.ask("/opt/env/bin/python -m plain; ls /opt/env/lib/*/*/plain-*.egg-info/installed-files.txt | wc -l"),
         "plain 1"

@@ -107,7 +107,7 @@ fn the_host_s_settings_of_dnf_decide_nothing_and_an_older_file_needs_consent() {
     let older = format!("plain, {{ url: 'file://{file}', sha256: '{sum}' }}");
     assert_says(&up(&older).exits(1), &["has a newer version of tool"]);
     assert_says(&up(&older).success(), &["downgraded from 2-1 to 1-1"]);
-    assert_eq!(installed(), "library-1 plain-1 tool-1\n");
+    assert_eq!(installed(), "billing-1 library-1 plain-1 tool-1\n", "the entry that has removed billing has left");
 }
 
 /// Debian has no Grafana, so the package has a web server in its place.
