@@ -148,7 +148,7 @@ muster task submit --each-json values -- sh -c "$step"
 muster task submit --each-line names --input "file://$PWD/fixed:in" --output "out:file://$PWD/out/{{.}}" -- cp in out
 exits 1 muster task wait 1-6"#;
 
-const RERUN_TODAY: &str = r#"same 6 "$(muster task ls --all --json | grep -c '"id"')"
+const RERUN_TODAY: &str = r#"same 6 "$(muster task ls --json | grep -c '"id"')"
 same single "$(muster task logs 1)"
 values() { muster task items "$@" --csv | tail -n +2 | cut -d , -f 2 | tr -d '"' | paste -sd /; }
 same "a b/b/it's" "$(values 2)"; same "a b/it's" "$(values 2 --failed)"; same 5/6/7 "$(values 4 --failed)"
