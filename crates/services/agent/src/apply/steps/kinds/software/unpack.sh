@@ -24,7 +24,7 @@ if [ "$form" = archive ] && [ "$(od -An -N4 -tx1 "$download")" = ' 50 4b 03 04' 
 else
     # tar takes a short compressed file for an archive without entries.
     [ "$form" != archive ] || [ -n "$(tar --list --file "$download" | head -n 1)" ] ||
-        refuse 'is neither a tar nor a zip file, or is empty: for one compressed file, use `ensure`'
+        refuse "is neither a tar nor a zip file, or is empty: for one compressed file, use \`ensure\`"
     names() { tar --list --absolute-names --file "$download"; }
     contents() { tar --extract --to-stdout --file "$download"; }
     # In `--directory`, tar would take a backslash for the start of an escape sequence.
