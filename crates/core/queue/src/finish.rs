@@ -125,7 +125,10 @@ impl Queue {
 
         // A program that has not started has done nothing, so it tries other workers without using up its retries.
         let is_unstarted = ended.outcome.failure() == Some(Failure::Start);
-        if is_unstarted && may_move && !forbids_repetition(rules) && self.has_other_worker(now, task, &tried) {
+        let moves = is_unstarted && may_move && !forbids_repetition(rules) && self.has_other_worker(now, task, &tried);
+        // A trial tests the worker, so its failure does not count for the item.
+        let was_trial = ending.is_none() && ended.outcome.may_be_due_to_worker() && self.is_on_trial(from, task);
+        if moves || was_trial {
             tried.avoids_until_ms = now.steady_ms.saturating_add(self.settings.patience_ms.unsigned_abs());
             return (Verdict::Again { pause_ms: 0 }, tried);
         }
@@ -152,7 +155,7 @@ impl Queue {
 }
 
 /// Whether the rules say that a run which may have begun must not be repeated.
-fn forbids_repetition(rules: &[RetryRule]) -> bool {
+pub(crate) fn forbids_repetition(rules: &[RetryRule]) -> bool {
     let rule_for = |failure| rules.iter().find(|rule| rule.on.covers(failure));
     [Failure::Start, Failure::Lost].into_iter().filter_map(rule_for).any(|rule| rule.times == 0)
 }

@@ -6,6 +6,7 @@
 use muster_task::{Outcome, RunId, TaskId, WorkerId};
 
 use crate::assign::could_run;
+use crate::finish::forbids_repetition;
 use crate::journal::Now;
 use crate::queue::Queue;
 use crate::scheduling_class::{ClassId, SchedulingClass};
@@ -98,11 +99,6 @@ impl Queue {
         if is_unproven && (self.is_filled_by(worker, id) || self.is_taken_off(now, worker, task)) {
             return None;
         }
-        // A trial must not use up the last attempt of an item that the other workers can run.
-        let is_trial = is_unproven && history.succeeded > 0 && history.record(worker).failures >= FAILURES_MAX;
-        if is_trial && history.next < task.total {
-            return Some(Next::Fresh);
-        }
         let is_avoided = |tried: &FailedTries| {
             tried.failed_on.contains(&Some(worker))
                 && now.steady_ms < tried.avoids_until_ms
@@ -123,11 +119,25 @@ impl Queue {
         able.map(|(id, _)| *id)
     }
 
-    /// The worker with the best record is never taken off, so an array that fails everywhere still ends.
+    /// A failed trial is repeated elsewhere, so an array that forbids repetitions has no trials.
     fn is_taken_off(&self, now: Now, worker: WorkerId, task: &Task) -> bool {
         let Some(history) = &task.history else { return false };
+        let is_trial_due = history.record(worker).next_trial_ms <= now.steady_ms
+            && !forbids_repetition(&self.shapes.get(task.shape).shape.retry);
+        !is_trial_due && self.does_worse_than_another(worker, task)
+    }
+
+    /// Whether the worker has its item only as a trial.
+    pub(crate) fn is_on_trial(&self, worker: WorkerId, task: &Task) -> bool {
+        task.history.as_ref().is_some_and(|history| history.record(worker).trials > 0)
+            && self.does_worse_than_another(worker, task)
+    }
+
+    /// This never holds for the worker with the best record, so an array that fails everywhere still ends.
+    fn does_worse_than_another(&self, worker: WorkerId, task: &Task) -> bool {
+        let Some(history) = &task.history else { return false };
         let own = history.record(worker);
-        if own.has_succeeded || own.failures < FAILURES_MAX || own.next_trial_ms <= now.steady_ms {
+        if own.has_succeeded || own.failures < FAILURES_MAX {
             return false;
         }
         let mut others = self.able_workers(&self.shapes.get(task.shape).shape).map(|other| history.record(other));

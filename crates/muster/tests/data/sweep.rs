@@ -22,7 +22,6 @@ case $(cat sample) in *[048]) head -c 100M /dev/zero | tail -n 1 | wc -c >/dev/n
 cat sample reference >>result
 "#;
 
-/// The broken worker gets three items, and in a long run one more after 5 and after 15 minutes.
 const BY_COMMANDS: &str = r#"
 task=$(muster task submit --each-line names --memory 40M --input analyse --input "$S3/in/{{.}}:sample" \
     --input "$DAV/in/{{.}}:reference" --output "result:$S3/out/{{.}}" --output "result:$DAV/out/{{.}}" -- sh -c './analyse {{.}}')
@@ -31,7 +30,7 @@ echo 'exit 1' >analyse
 if muster task wait "$task"; then exit 1; fi
 muster task items "$task" --failed --csv >failed
 grep -q '"ran out of memory",.*"healthy"' failed
-grep -c '"exited with code 127",.*"broken",.*measure: not found' failed | grep -qx '[3-5]'
+grep -c '"exited with code 127",.*"broken",.*measure: not found' failed | grep -qx 3
 muster task rerun "$task" --memory 300M
 muster task wait "$task,$((task + 1))"
 "#;
@@ -55,7 +54,7 @@ Path("analyse").write_text("exit 1")
 assert not task.wait()
 failed = task.items(failed=True)
 codes = [item.exit_code for item in failed if item.worker == "broken"]
-assert set(codes) == {127} and 3 <= len(codes) <= 5, failed
+assert codes == [127] * 3, failed
 assert all(item.item[-1] in "048" and item.outcome == "out_of_memory" for item in failed if item.worker == "healthy")
 assert task.rerun(memory="300M").wait() and later.wait()
 END

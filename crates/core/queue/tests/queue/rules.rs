@@ -428,12 +428,12 @@ fn a_wrong_zone_is_named_as_the_mistake() {
     }
 }
 
-/// Runs an array on a worker that fails at once, and on one that needs a step for each item. Returns the failures of the first.
-fn sweep_with_a_broken_worker(failure: &Outcome, retry: Vec<RetryRule>) -> (usize, TaskState) {
+/// Runs an array on a worker that fails at once, and on one that needs `item_ms` for each item. Returns the runs of both.
+fn sweep_with_a_broken_worker(failure: &Outcome, retry: Vec<RetryRule>, item_ms: u64) -> (usize, usize, TaskState) {
     let mut bench = Bench::new();
     bench.submit(|spec| (spec.items, spec.retry) = (Some(Items::range(1, 40, 1)), retry));
     let (broken, healthy) = (bench.worker(1), bench.worker(1));
-    let mut failures = 0;
+    let (mut failures, mut successes) = (0, 0);
     while bench.over.is_empty() {
         // It asks for many runs, as a worker does whose runs are short.
         while let runs @ [_, ..] = &bench.next(broken, 100)[..] {
@@ -444,20 +444,30 @@ fn sweep_with_a_broken_worker(failure: &Outcome, retry: Vec<RetryRule>) -> (usiz
         }
         for run in bench.next(healthy, 1) {
             bench.end(healthy, run, OK);
+            successes += 1;
         }
-        bench.pass(1000);
+        bench.pass(item_ms);
     }
-    (failures, bench.over[0].1)
+    (failures, successes, bench.over[0].1)
 }
 
 #[test]
 fn a_worker_that_fails_every_item_is_taken_off_and_retries_go_elsewhere() {
     let (missing, exited) = (Outcome::NotStarted { message: String::new() }, Outcome::Exited { code: 127 });
     let rule = |text: &str| vec![text.parse().unwrap()];
-    assert_eq!(sweep_with_a_broken_worker(&missing, Vec::new()), (3, TaskState::Succeeded));
-    assert_eq!(sweep_with_a_broken_worker(&missing, rule("start=0")), (3, TaskState::Failed));
-    assert_eq!(sweep_with_a_broken_worker(&exited, rule("1")), (3, TaskState::Succeeded));
-    assert_eq!(sweep_with_a_broken_worker(&exited, Vec::new()), (3, TaskState::Failed));
+    assert_eq!(sweep_with_a_broken_worker(&missing, Vec::new(), 1000), (3, 40, TaskState::Succeeded));
+    assert_eq!(sweep_with_a_broken_worker(&missing, rule("start=0"), 1000), (3, 37, TaskState::Failed));
+    assert_eq!(sweep_with_a_broken_worker(&exited, rule("1"), 1000), (3, 40, TaskState::Succeeded));
+    assert_eq!(sweep_with_a_broken_worker(&exited, Vec::new(), 1000), (3, 37, TaskState::Failed));
+}
+
+#[test]
+fn the_trials_of_a_broken_worker_cost_no_item() {
+    let exited = Outcome::Exited { code: 127 };
+    // The array takes over 18 minutes, so there are trials after 5 and 15 minutes.
+    assert_eq!(sweep_with_a_broken_worker(&exited, Vec::new(), 30_000), (5, 37, TaskState::Failed));
+    let at_most_once = vec!["lost=0".parse().unwrap()];
+    assert_eq!(sweep_with_a_broken_worker(&exited, at_most_once, 30_000), (3, 37, TaskState::Failed));
 }
 
 #[test]
