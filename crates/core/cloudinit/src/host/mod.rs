@@ -46,7 +46,7 @@ pub const DNF_OPTIONS: [&str; 3] = ["--assumeyes", "--setopt=assumeno=False", "-
 /// While the agent holds back the daemons of new packages, this folder has another `systemctl` for their scripts.
 pub const DAEMON_HOLD: &str = "/var/lib/muster/apply/daemons";
 
-/// The search path for the scripts of packages, which apt takes as `DPkg::Path`. It has no effect without that folder.
+/// The search path for the scripts of packages, which apt and rpm take. It has no effect without that folder.
 pub fn path_with_daemon_hold() -> String {
     format!("{DAEMON_HOLD}:/usr/sbin:/usr/bin:/sbin:/bin")
 }

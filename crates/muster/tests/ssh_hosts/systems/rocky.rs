@@ -110,6 +110,26 @@ fn the_host_s_settings_of_dnf_decide_nothing_and_an_older_file_needs_consent() {
     assert_eq!(installed(), "billing-1 library-1 plain-1 tool-1\n", "the entry that has removed billing has left");
 }
 
+#[test]
+#[ignore = "soak systems"]
+fn a_daemon_that_rpm_starts_waits_for_its_settings() {
+    let lab = rocky(
+        r#"daemon() {
+             install -D /dev/stdin /srv/rpm/$1/etc/vendor-$1/settings
+             rpm_service $1 unit$2 "/bin/sh -c 'cat /etc/vendor-$1/settings >>/var/tmp/$1; exec sleep infinity'"
+             rpm_add $1 1 '' "echo \$HOME >>/var/tmp/homes; $3 enable --now unit$2; until ! $3 is-active unit$2 || test -s /var/tmp/$1; do :; done"
+         }
+         echo shipped | daemon held 1 systemctl
+         echo shipped | daemon escaped 2 /bin/systemctl
+         rpm_publish"#,
+    );
+    let files = "files: { /etc/vendor-held/settings: own, /etc/vendor-escaped/settings: own }";
+    lab.describe_used(&format!("hosts: [admin@a1], packages: [held, escaped], {files}"));
+    lab.muster("up --yes").success();
+    lab.hosts.run("a1", "systemctl is-active unit1 && systemctl is-active unit2");
+    assert_eq!(lab.hosts.run("a1", "cd /var/tmp; xargs <held; xargs <escaped; sort -u homes"), "own\nshipped own\n/root\n");
+}
+
 /// Debian has no Grafana, so the package has a web server in its place.
 #[test]
 #[ignore = "soak systems"]

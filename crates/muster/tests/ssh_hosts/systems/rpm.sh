@@ -1,13 +1,14 @@
 # shellcheck shell=sh
 # Functions that add to the repository of the imitation of Rocky Linux.
 
-# rpm_add NAME VERSION [FIELD]: the package has the files in /srv/rpm/NAME.
+# rpm_add NAME VERSION [FIELD] [SCRIPT]: the package has the files in /srv/rpm/NAME, and runs the script after its installation.
 rpm_add() {
     mkdir -p "/srv/rpm/$1"
     {
         printf '%s\n' "Name: $1" "Version: $2" "${3:-}" 'Release: 1' 'BuildArch: noarch' 'License: none' 'Summary: test' \
             %description %install 'mkdir -p %buildroot' "cp -rT /srv/rpm/$1 %buildroot" %files
         find "/srv/rpm/$1" -type f -printf '/%P\n'
+        [ -z "${4:-}" ] || printf '%s\n' %post "$4"
     } >/tmp/package.spec
     rpmbuild --quiet -bb --define '_rpmdir /var/local/rpms' --define '__os_install_post %nil' /tmp/package.spec
 }

@@ -1,19 +1,24 @@
 //! Keeps the daemons of new packages from starting until their settings are written, and restarts those that had to start earlier.
 //!
-//! The scripts of packages get another `systemctl` through their search path. So only this node's own calls of apt are
-//! affected, and a kill leaves nothing that blocks a unit or another installation.
+//! The scripts of packages get another `systemctl` through their search path. So only this node's own calls of apt and
+//! dnf are affected, and a kill leaves nothing that blocks a unit or another installation.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use muster_cloudinit::host::{self, DAEMON_HOLD};
 use muster_cloudinit::{Step, StepKind, full_unit_name};
 use muster_program::Systemctl;
 use muster_stdx::{create_private_dir, write_atomic};
 
+use crate::apply::steps::context::blocking;
 use crate::apply::steps::undo::systemctl;
-use crate::apply::steps::{Machine, StepError, files, systemd};
+use crate::apply::steps::{Machine, StepError, files, services, systemd};
+use crate::apply::subprocess;
 
 const SCRIPT: &str = include_str!("systemctl.sh");
+/// rpm reads this file in its home. dnf has no other way to set a macro for one call.
+const RPM_MACROS: &str = ".rpmmacros";
 
 /// The accounts and mounts that follow the packages may need these.
 const NEEDED_EARLY: [&str; 10] =
@@ -39,7 +44,18 @@ pub(in crate::apply) fn hold(machine: &Machine, steps: &[Step], due: &DueSetting
     write_list(machine, "exempt", &exempt)?;
     write_list(machine, "settings", &due.paths)?;
     write_list(machine, "last", &due.last_early)?;
+    write_list(machine, RPM_MACROS, &rpm_macros(machine)?)?;
     write_atomic(&folder.join(Systemctl::NAME), SCRIPT.as_bytes(), 0o700).map_err(StepError::write(&folder))
+}
+
+/// Root's own macros, and the search path. rpm expands the search path in the process of each script, which so gets its home back.
+fn rpm_macros(machine: &Machine) -> Result<[String; 2], StepError> {
+    let own = files::read(&machine.inside("/root").join(RPM_MACROS))?.unwrap_or_default();
+    let path = host::path_with_daemon_hold();
+    Ok([
+        String::from_utf8_lossy(&own).into_owned(),
+        format!(r#"%_install_script_path %{{lua:posix.setenv("HOME", "/root")}}{path}"#),
+    ])
 }
 
 /// A drop-in with `ExecCondition` decides by itself whether its unit starts during an installation.
@@ -56,6 +72,25 @@ pub(in crate::apply) fn is_holding(machine: &Machine) -> bool {
 /// The search path for the scripts of packages, while daemons are held back.
 pub(super) fn search_path(machine: &Machine) -> Option<String> {
     is_holding(machine).then(host::path_with_daemon_hold)
+}
+
+/// The home for dnf, while daemons are held back.
+pub(super) fn home_of_rpm(machine: &Machine) -> Option<PathBuf> {
+    is_holding(machine).then(|| machine.inside(DAEMON_HOLD))
+}
+
+/// The services that run, while daemons are held back.
+pub(super) async fn running(machine: &Machine) -> Result<Option<BTreeSet<String>>, StepError> {
+    let machine = machine.clone();
+    blocking(move || Ok(is_holding(&machine).then(|| services::running_before(&machine)).flatten())).await
+}
+
+/// A script that calls systemctl by its full path escapes the hold. Its daemon restarts when its settings are written.
+pub(super) async fn note_escaped(machine: &Machine, before: Option<BTreeSet<String>>) -> Result<(), StepError> {
+    let Some((before, after)) = before.zip(running(machine).await?) else { return Ok(()) };
+    let mut note = subprocess::command(&machine.inside(DAEMON_HOLD).join(Systemctl::NAME), &["note-escaped"]);
+    note.args(after.difference(&before));
+    blocking(move || subprocess::output_of(note).map(drop)).await
 }
 
 /// The settings for which units are held back.

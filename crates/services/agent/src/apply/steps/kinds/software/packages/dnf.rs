@@ -6,7 +6,7 @@ use std::process::Command;
 use muster_cloudinit::host::{DNF_OPTIONS, DNF_SETTINGS};
 use muster_cloudinit::{Package, Packages};
 
-use super::{run_unlocked, spelled};
+use super::{daemons, run_unlocked, spelled};
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::{Context, Machine};
 use crate::apply::subprocess;
@@ -44,9 +44,10 @@ pub(super) async fn run(context: &mut Context<'_>, what: &str, arguments: &[&str
     else {
         return Err(StepError::NoPackageManager { packages: what.to_owned() });
     };
+    let home = daemons::home_of_rpm(context.machine);
     let command = || {
         let mut command = command(&program);
-        command.args(arguments);
+        command.args(arguments).envs(home.iter().map(|home| ("HOME", home)));
         command
     };
     match run_unlocked(context, &LOCKS, command).await? {

@@ -300,7 +300,9 @@ async fn run_unlocked(
     let until = Instant::now() + LOCK_WAIT;
     loop {
         wait_for_locks(context, locks, until).await?;
+        let running = daemons::running(context.machine).await?;
         let code = subprocess::run(context, command()).await?;
+        daemons::note_escaped(context.machine, running).await?;
         // Another program may have been faster.
         if code == 0 || held(context.machine, locks).is_none() || Instant::now() >= until {
             return Ok(code);
