@@ -25,7 +25,7 @@ pub use probe::{UrlError, http_get, http_head};
 pub use proxy::Proxies;
 pub use rate::AdaptiveRateLimit;
 pub use redirect::redirect_target;
-pub use resolve::resolve_and_connect;
+pub use resolve::{resolve, resolve_and_connect};
 pub use retry::{RetryPolicy, Verdict, retry_after};
 pub use tls::{
     CertificatePin, ClientCertificate, Trust, config as tls_config, config_with as tls_config_with,

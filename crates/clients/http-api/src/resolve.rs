@@ -1,7 +1,7 @@
 //! Looks up host names and opens TCP connections.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -10,27 +10,24 @@ use tokio::net::TcpStream;
 const HOSTS_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const GETENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to an address or a name, which is looked up in `/etc/hosts` first, where all nodes are listed, then in DNS, and
-/// last by the machine's `getent`: a static program cannot load the modules for other names, such as those of mDNS.
 pub async fn resolve_and_connect(host: String, port: u16) -> io::Result<TcpStream> {
+    TcpStream::connect(&resolve(&host, port).await?[..]).await
+}
+
+/// Takes an address or a name, which is looked up in `/etc/hosts` first, where all nodes are listed, then in DNS, and
+/// last by the machine's `getent`: a static program cannot load the modules for other names, such as those of mDNS.
+pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
-        return TcpStream::connect((address, port)).await;
+        return Ok(vec![(address, port).into()]);
     }
-    let mut known = hosts_file().await.map(|hosts| addresses_in(&hosts, &host)).unwrap_or_default();
+    let mut known = hosts_file().await.map(|hosts| addresses_in(&hosts, host)).unwrap_or_default();
     if known.is_empty() {
-        match tokio::net::lookup_host((host.as_str(), port)).await {
-            Ok(found) => return TcpStream::connect(&found.collect::<Vec<_>>()[..]).await,
-            Err(error) => known = ask_getent(&host).await.filter(|known| !known.is_empty()).ok_or(error)?,
+        match tokio::net::lookup_host((host, port)).await {
+            Ok(found) => return Ok(found.collect()),
+            Err(error) => known = ask_getent(host).await.filter(|known| !known.is_empty()).ok_or(error)?,
         }
     }
-    let mut failure = None;
-    for address in known {
-        match TcpStream::connect((address, port)).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = Some(error),
-        }
-    }
-    Err(failure.unwrap_or_else(|| io::Error::from(io::ErrorKind::NotFound)))
+    Ok(known.into_iter().map(|address| (address, port).into()).collect())
 }
 
 async fn ask_getent(host: &str) -> Option<Vec<IpAddr>> {

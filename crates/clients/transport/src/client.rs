@@ -15,7 +15,7 @@ use muster_api::content::PUT_CONTENT;
 use muster_api::{
     AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, EnrolOffer, ExecRequest, InfoReply, JoinRequest,
     KeysReply, KeysRequest, LogLine, MembersReply, MonitorEvent, OrderRequest, QueryEvent, RenewOffer, StatusReply,
-    TagsRequest, Ticket, WORDS_BYTES_MAX,
+    TagsRequest, Ticket, WORDS_BYTES_MAX, package_route,
 };
 use muster_http_api::{Connection, Duplex, Pool};
 use muster_provider::Dialer;
@@ -348,6 +348,16 @@ impl AgentClient {
         let (operation, path) = ("a connection in the VPN", format!("/v1/vpn/relay?to={address}"));
         let stream = self.upgraded(Call { upgrade: Some("muster-relay"), ..Call::get(operation, path) }).await?;
         let detail = "it has not switched protocols".to_owned();
+        stream.ok_or_else(|| TransportError::Protocol { node: self.endpoint.node.clone(), operation, detail })
+    }
+
+    /// Opens a connection over which the node may ask for a package server; see [`package_route`].
+    pub async fn offer_package_route(&self) -> Result<WorkerStream, TransportError> {
+        let operation = "a route to package servers";
+        let call =
+            Call { upgrade: Some(package_route::PROTOCOL), ..Call::get(operation, package_route::PATH.to_owned()) };
+        let detail = "it has not switched protocols".to_owned();
+        let stream = self.upgraded(call).await?;
         stream.ok_or_else(|| TransportError::Protocol { node: self.endpoint.node.clone(), operation, detail })
     }
 

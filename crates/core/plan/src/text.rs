@@ -127,7 +127,9 @@ impl ResourceChange {
         let Some(item) = self.item_in_words() else {
             return format!("{}{place}: {}{remark}", self.title(), self.reason);
         };
-        let verb = if self.verb == ResourceVerb::Remove { "undo" } else { self.verb.as_str() };
+        // A package stays when its entry leaves, so its removal undoes nothing.
+        let is_undone = self.verb == ResourceVerb::Remove && !self.name.starts_with("package:");
+        let verb = if is_undone { "undo" } else { self.verb.as_str() };
         format!("{verb} {item}{place}: {}{remark}", self.reason)
     }
 

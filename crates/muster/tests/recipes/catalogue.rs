@@ -218,6 +218,36 @@ soak! {
     backup_of_slurm: is_restored(&new_sandbox(), "slurm", "debian-12");
 }
 
+mod applications {
+    use super::{follow, is_restored, new_sandbox, passes, require_nodes, survives_failures};
+
+    fn passes_all_scenarios(recipe: &str) {
+        require_nodes();
+        survives_failures(recipe);
+        passes(&new_sandbox(), recipe, "edit,remove,units");
+        is_restored(&new_sandbox(), recipe, "debian-12");
+    }
+
+    #[test]
+    #[ignore = "soak applications"]
+    fn postgresql() {
+        passes_all_scenarios("postgresql");
+    }
+
+    #[test]
+    #[ignore = "soak applications"]
+    fn compose() {
+        passes_all_scenarios("compose");
+    }
+
+    #[test]
+    #[ignore = "soak applications"]
+    fn guide_of_compose() {
+        require_nodes();
+        follow("compose");
+    }
+}
+
 mod debian_13 {
     use super::{LIMIT, new_sandbox, require_nodes, with_apptainer, with_kubernetes};
 
@@ -244,8 +274,8 @@ mod debian_13 {
     }
 
     recipes! {
-        apptainer balancer baseline cqueue dataavenue galaxy galera gislab gluster hello jupyterhub kubernetes logs
-        memcached monitoring nfs openvpn proxy rabbitmq registry slurm spark swarm
+        apptainer balancer baseline compose cqueue dataavenue galaxy galera gislab gluster hello jupyterhub kubernetes logs
+        memcached monitoring nfs openvpn postgresql proxy rabbitmq registry slurm spark swarm
     }
 
     #[test]

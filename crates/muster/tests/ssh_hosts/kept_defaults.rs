@@ -78,3 +78,34 @@ fn a_new_state_gets_the_value_from_the_host() {
     lab.muster("up --yes").success();
     assert_eq!(mode(&lab), "old\n");
 }
+
+#[test]
+fn a_changed_result_of_a_template_asks_and_never_repeats_a_command() {
+    let lab = Lab::new(1);
+    let describe = |in_file: &str, in_command: &str| {
+        let json = |options| format!("{{{{ dict(b=1, a=2) | to_json({options}) }}}}");
+        let (file, command) = (json(in_file), json(in_command));
+        lab.describe(&format!(
+            "hosts: [a1], files: {{ /etc/mode: '{file}' }}, cloud_init: {{ runcmd: ['echo {command} >>/runs'] }}"
+        ));
+    };
+    let sorted = "sort_keys=true";
+    describe(sorted, sorted);
+    lab.muster("up").success();
+    // As a migration does.
+    let documents = lab.sandbox.documents().cluster(&"lab".parse().unwrap());
+    for name in ["versions/1", "made-from/version"] {
+        let mut stored: Value = documents.json(name).unwrap().unwrap();
+        stored["kept_defaults"] = json!({ "ansible_results": "false" });
+        documents.put_json(name, &stored).unwrap();
+    }
+
+    describe(sorted, "");
+    assert_says(&lab.muster("up --yes").exits(1), &["a template now has Ansible's result", "run runcmd[0] again"]);
+    describe("", sorted);
+    assert_says(&lab.muster("up").exits(64), &["Ansible's result, which changes write_files[/etc/mode]", "--yes"]);
+    assert_eq!(mode(&lab), r#"{"a": 2, "b": 1}"#);
+    lab.muster("up --yes").success();
+    assert_eq!(lab.hosts.run("a1", "cat /etc/mode; wc -l </runs"), "{\"b\": 1, \"a\": 2}1\n");
+    lab.muster("plan --detailed-exitcode").success();
+}

@@ -22,6 +22,7 @@ mod kills;
 mod lab;
 mod lockouts;
 mod machines;
+mod offline;
 mod operation;
 mod ports;
 mod recovery;

@@ -31,6 +31,7 @@ pub use agent::{
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use condition::{Condition, HealthState};
 pub use configuration::change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
+pub use configuration::package_route;
 pub use configuration::port_filter;
 pub use configuration::preview::{
     ACCEPT_CHANGES, Difference, EarlierAddition, FAILING_TESTS, FoundFile, Notice, OBSERVE, ObserveRequest, Observed,

@@ -20,9 +20,10 @@ use super::hosts::{listed_machines, name_new_hosts, sandbox_copy};
 use super::kept_defaults::{self, FOLLOW_LINKS, KeptDefaults, KeptValues};
 use super::load::{Loader, with_inventories};
 use super::migrations::internal_ports::OpenGroups;
+use super::migrations::template_results::filters_for;
 use super::render::backups::StretchedPasswords;
 use super::render::copies::RenderedCopies;
-use super::{Compiled, FormerDefaults, Options, Rejected, Retained, Source, functions, secrets};
+use super::{Compiled, FormerDefaults, Options, Rejected, Retained, Source, secrets};
 use crate::group::placement::{Placement, choose};
 use crate::load::layers;
 use crate::render::early::EarlyRender;
@@ -72,10 +73,10 @@ pub fn compile_retaining(
     let (tree, folders) = layers::with_includes(tree, &source, options.files, &mut sources, &mut diagnostics);
     let kept_profiles = layers::kept_profiles(&tree, &mut diagnostics);
     let tree = layers::with_profiles(tree, options.profiles, &mut diagnostics);
-    let mut templates = Templates::new(functions::configure);
+    let mut templates = Templates::new(filters_for(kept));
     let tree =
         EarlyRender { templates: &mut templates, sources: &sources, diagnostics: &mut diagnostics }.render(&tree);
-    let (tree, mut inventories) = with_inventories(tree, &folders);
+    let (tree, mut inventories) = with_inventories(tree, &folders, templates.configuration());
     let known = known(options);
     let (spec, mut found) = muster_spec::read_with(&tree, &Context { providers: &known }, SECTIONS);
     diagnostics.append(&mut found);
@@ -150,7 +151,8 @@ pub fn compile_retaining(
         spec,
         sources,
         warnings: Vec::new(),
-        path: source.path,
+        path: source.path.clone(),
+        source: Some(source),
         files: BTreeMap::new(),
         copies: BTreeMap::new(),
         is_rollback: false,

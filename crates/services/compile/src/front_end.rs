@@ -122,6 +122,7 @@ impl<'a> ClusterBuilder<'a> {
             has_private_files: true,
             kept_defaults: super::KeptDefaults::new(),
             former_defaults: super::FormerDefaults::default(),
+            source: None,
             templates: Templates::new(functions::configure).into(),
             groups: self.groups,
             last_view: LastView::default(),

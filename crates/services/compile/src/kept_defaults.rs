@@ -30,9 +30,13 @@ pub(crate) const PORT_FILTER: &str = "port_filter";
 /// The key with the value `false` in a version whose `baseline` has left the internal ports of recipes open.
 pub(crate) const CLOSE_INTERNAL_PORTS: &str = "baseline/close_internal_ports";
 
+/// The key with the value `false` in a version whose templates have had other results than those of Ansible.
+pub(crate) const ANSIBLE_RESULTS: &str = "ansible_results";
+
 /// The unsafe values that only a stored version keeps, so that a repair shuts nobody out. Neither the next file of the cluster nor
 /// the nodes get these keys.
-pub(crate) const UNTIL_NEXT_FILE: [(&str, &str); 4] = [
+pub(crate) const UNTIL_NEXT_FILE: [(&str, &str); 5] = [
+    (ANSIBLE_RESULTS, "false"),
     (PORT_FILTER, "false"),
     (CLOSE_INTERNAL_PORTS, "false"),
     ("cqueue/master/needs_token", "false"),
@@ -157,7 +161,7 @@ pub(crate) fn remaining<'a>(
     if loader.has_followed_links.get() || loader.folders.files().origin() == FilesOrigin::Stored {
         remaining.extend(kept.get(FOLLOW_LINKS).map(|value| (FOLLOW_LINKS.to_owned(), value.clone())));
     }
-    for key in [PORT_FILTER, CLOSE_INTERNAL_PORTS] {
+    for key in [ANSIBLE_RESULTS, PORT_FILTER, CLOSE_INTERNAL_PORTS] {
         remaining.extend(kept.get(key).map(|value| (key.to_owned(), value.clone())));
     }
     remaining

@@ -135,6 +135,8 @@ pub struct Compiled {
     pub kept_profiles: Vec<String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
     pub content_hash: String,
+    /// `None` for a file of another program.
+    source: Option<Source>,
     templates: Arc<Templates>,
     groups: BTreeMap<GroupName, group::Group>,
     last_view: context::LastView,

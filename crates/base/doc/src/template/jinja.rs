@@ -282,8 +282,12 @@ fn join(value: &Value, glue: Option<String>) -> Result<String, Error> {
 
 /// Equivalent to `json.dumps` with sorted keys.
 pub fn json_text(value: &Value) -> Result<String, Error> {
+    json_dumps(value, true)
+}
+
+pub fn json_dumps(value: &Value, sorts_keys: bool) -> Result<String, Error> {
     let mut out = String::new();
-    write_json(&mut out, value, 0)?;
+    write_json(&mut out, value, sorts_keys, 0)?;
     Ok(out)
 }
 
@@ -296,7 +300,7 @@ fn json(value: &Value) -> Result<Value, Error> {
     Ok(Value::from_safe_string(out))
 }
 
-fn write_json(out: &mut String, value: &Value, depth: usize) -> Result<(), Error> {
+fn write_json(out: &mut String, value: &Value, sorts_keys: bool, depth: usize) -> Result<(), Error> {
     if depth > DEPTH_MAX {
         return Err(Error::new(ErrorKind::InvalidOperation, "the value is nested too deeply for JSON"));
     }
@@ -310,19 +314,21 @@ fn write_json(out: &mut String, value: &Value, depth: usize) -> Result<(), Error
             out.push('[');
             for (index, item) in value.try_iter()?.enumerate() {
                 out.push_str(if index > 0 { ", " } else { "" });
-                write_json(out, &item, depth + 1)?;
+                write_json(out, &item, sorts_keys, depth + 1)?;
             }
             out.push(']');
         }
         ValueKind::Map => {
             let mut keys: Vec<Value> = value.try_iter()?.collect();
-            keys.sort_by_key(ToString::to_string);
+            if sorts_keys {
+                keys.sort_by_key(ToString::to_string);
+            }
             out.push('{');
             for (index, key) in keys.iter().enumerate() {
                 out.push_str(if index > 0 { ", " } else { "" });
                 write_text(out, &printed(key));
                 out.push_str(": ");
-                write_json(out, &value.get_item(key)?, depth + 1)?;
+                write_json(out, &value.get_item(key)?, sorts_keys, depth + 1)?;
             }
             out.push('}');
         }

@@ -35,7 +35,7 @@ pub(super) fn indent(
         Some(number) => " ".repeat(usize::try_from(number)?.min(WIDTH_MAX)),
         None => " ".repeat(4),
     };
-    let text = printed(value);
+    let text = printed(value).replace("\r\n", "\n");
     let mut out = String::new();
     for (index, line) in text.split('\n').enumerate() {
         out.push_str(if index > 0 { "\n" } else { "" });

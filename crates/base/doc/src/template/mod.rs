@@ -5,13 +5,14 @@
 //! list; anything else becomes a string. `docs/concepts/templates.md` explains the rule to users; `tags` defines what a tag is.
 
 mod code;
+mod comparisons;
 mod depth;
 mod fault;
 mod foreign;
 mod idioms;
 pub mod jinja;
 mod layout;
-mod migrations;
+pub mod migrations;
 mod mutable;
 mod numbers;
 mod operands;
@@ -148,6 +149,7 @@ fn new_environment(syntax: Option<SyntaxConfig>, configure: Configure) -> Enviro
     });
     environment.add_function("fail", fault::refuse);
     environment.add_filter("python", |value: &Value| jinja::printed(value));
+    comparisons::add(&mut environment);
     idioms::add(&mut environment);
     numbers::add(&mut environment);
     python::add(&mut environment);
@@ -160,6 +162,11 @@ impl Templates {
     pub fn new(configure: Configure) -> Self {
         let environment = new_environment(tags::syntax(), configure);
         Self { environment, configure, prepared: 0, before: OnceLock::new() }
+    }
+
+    /// For other templates of the same file.
+    pub fn configuration(&self) -> Configure {
+        self.configure
     }
 
     /// Parses every template of a tree.

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use minijinja::value::{Kwargs, Value, ValueKind};
-use minijinja::{Environment, Error};
+use minijinja::Environment;
+use minijinja::value::{Value, ValueKind};
 
 use super::operands::{Addition, Token, operand};
 use super::value::number;
@@ -20,11 +20,12 @@ const NUMERIC: [&str; 8] = ["abs", "filesizeformat", "float", "int", "max", "min
 pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter(&OPERAND[1..], |value: &Value| number(value).unwrap_or_else(|| value.clone()));
     environment.add_filter(&LIST[1..], |value: &Value| converted(value, false));
-    environment.add_filter("tojson", |value: &Value, indent: Option<Value>, named: Kwargs| -> Result<Value, Error> {
-        minijinja::filters::tojson(&converted(value, true), indent, named)
-    });
-    environment.add_test("number", |value: &Value| value.is_number() || number(value).is_some());
+    environment.add_test("number", |value: &Value| is_number(value) || value.kind() == ValueKind::Bool);
     environment.add_test("string", |value: &Value| value.kind() == ValueKind::String && number(value).is_none());
+}
+
+pub(super) fn is_number(value: &Value) -> bool {
+    value.is_number() || number(value).is_some()
 }
 
 /// A list in the engine's notation, with its numbers as they were written. `None` if the engine would print the same.
@@ -41,7 +42,7 @@ pub(super) fn printed_list(value: &Value) -> Option<String> {
     is_marked.then(|| format!("[{}]", items.iter().map(shown).collect::<Vec<_>>().join(", ")))
 }
 
-fn converted(value: &Value, mappings: bool) -> Value {
+pub(super) fn converted(value: &Value, mappings: bool) -> Value {
     let inner = |value: Value| converted(&value, mappings);
     match value.kind() {
         ValueKind::String => number(value).unwrap_or_else(|| value.clone()),

@@ -2,10 +2,13 @@
 
 #![expect(clippy::needless_pass_by_value, reason = "the engine passes named arguments by value")]
 
+use std::collections::BTreeSet;
+
 use minijinja::value::{Kwargs, Rest, Value, ValueKind, from_args};
 use minijinja::{Environment, Error, ErrorKind, State};
 
-use super::layout;
+use super::value::number;
+use super::{jinja, layout, numbers};
 
 /// Widest text that is padded with zeros.
 const WIDTH_MAX: usize = 4096;
@@ -14,6 +17,14 @@ pub(super) fn add(environment: &mut Environment<'static>) {
     environment.set_unknown_method_callback(method);
     environment.add_function("dict", dict);
     environment.add_filter("int", int);
+    environment.add_filter("indent", layout::indent);
+    environment.add_test("sequence", |value: &Value| {
+        matches!(value.kind(), ValueKind::Seq | ValueKind::Map | ValueKind::String) && number(value).is_none()
+    });
+    environment.add_filter("tojson", tojson);
+    for name in ["escape", "e"] {
+        environment.add_filter(name, escape);
+    }
     environment.add_filter("center", |text: String, width: Option<usize>| layout::center(&text.into(), width));
     environment.add_filter("filesizeformat", minijinja_contrib::filters::filesizeformat);
     environment.add_filter("truncate", truncate);
@@ -39,6 +50,37 @@ fn method(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Val
         }
         _ => minijinja_contrib::pycompat::unknown_method_callback(state, value, name, arguments),
     }
+}
+
+/// Sorts the keys, and writes only ASCII.
+fn tojson(value: &Value, indent: Option<Value>, named: Kwargs) -> Result<Value, Error> {
+    // This refuses what is nested too deeply.
+    jinja::json_text(value)?;
+    let json = minijinja::filters::tojson(&sorted(&numbers::converted(value, true))?, indent, named)?;
+    let ascii = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    Ok(Value::from_safe_string(json.to_string().encode_utf16().map(ascii).collect()))
+}
+
+fn sorted(value: &Value) -> Result<Value, Error> {
+    match value.kind() {
+        ValueKind::Seq | ValueKind::Iterable => value.try_iter()?.map(|item| sorted(&item)).collect(),
+        ValueKind::Map => {
+            let keys: BTreeSet<Value> = value.try_iter()?.collect();
+            let pairs = keys.into_iter().map(|key| Ok((key.clone(), sorted(&value.get_item(&key)?)?)));
+            pairs.collect::<Result<Vec<_>, Error>>().map(Value::from_pairs)
+        }
+        _ => Ok(value.clone()),
+    }
+}
+
+/// The engine has other entities for quotes, and one for the slash.
+fn escape(state: &mut State<'_, '_>, value: &Value) -> Result<Value, Error> {
+    let escaped = minijinja::filters::escape(state, value)?;
+    let Some(text) = escaped.as_str().filter(|_| !value.is_safe()) else { return Ok(escaped) };
+    Ok(Value::from_safe_string(text.replace("&quot;", "&#34;").replace("&#x27;", "&#39;").replace("&#x2f;", "/")))
 }
 
 /// Also takes a list of pairs.

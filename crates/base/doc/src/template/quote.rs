@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use minijinja::value::{Kwargs, Value};
+use minijinja::value::{Kwargs, Value, ValueKind};
 use minijinja::{Environment, Error};
 
 use super::fault::error_with_hint;
@@ -40,10 +40,35 @@ fn shell(text: &str) -> String {
 
 /// Percent-encoded. As with Jinja2, `/` stays unless `safe` says otherwise.
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands it to filters so")]
-fn url(value: &Value, safe: Option<String>, named: Kwargs) -> Result<String, Error> {
+pub(super) fn url(value: &Value, safe: Option<String>, named: Kwargs) -> Result<String, Error> {
     let safe = safe.map_or_else(|| named.get::<Option<String>>("safe"), |safe| Ok(Some(safe)))?;
     named.assert_all_used()?;
-    let Some(safe) = safe else { return minijinja::filters::urlencode(value) };
+    match (safe, value.kind()) {
+        (None, ValueKind::Map | ValueKind::Seq | ValueKind::Iterable) => query(value),
+        (None, ValueKind::None | ValueKind::Undefined) => minijinja::filters::urlencode(value),
+        (safe, _) => Ok(percent_encoded(value, safe.as_deref().unwrap_or("/"))),
+    }
+}
+
+/// Takes a mapping, or a list of pairs.
+fn query(value: &Value) -> Result<String, Error> {
+    let pair = |item: Value| {
+        let parts: Vec<Value> = if value.kind() == ValueKind::Map {
+            vec![item.clone(), value.get_item(&item)?]
+        } else {
+            item.try_iter()?.take(3).collect()
+        };
+        match &parts[..] {
+            [key, value] => {
+                Ok(format!("{}={}", percent_encoded(key, " "), percent_encoded(value, " ")).replace(' ', "+"))
+            }
+            _ => Err(error_with_hint("`urlencode` needs pairs of a key and a value", "join a list of texts first")),
+        }
+    };
+    Ok(value.try_iter()?.map(pair).collect::<Result<Vec<_>, Error>>()?.join("&"))
+}
+
+fn percent_encoded(value: &Value, safe: &str) -> String {
     let mut out = String::new();
     for byte in value.to_string().bytes() {
         let c = char::from(byte);
@@ -53,7 +78,7 @@ fn url(value: &Value, safe: Option<String>, named: Kwargs) -> Result<String, Err
             write!(out, "%{byte:02X}").unwrap_or_default();
         }
     }
-    Ok(out)
+    out
 }
 
 /// A quoted SQL string. `MySQL` and `MariaDB` interpret backslashes in it, other databases do not.

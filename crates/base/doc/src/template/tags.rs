@@ -11,7 +11,7 @@ use minijinja::syntax::SyntaxConfig;
 use super::code::{code, first_word, raw_end};
 use super::depth::{self, Delimiters};
 use super::operands::{Addition, Token};
-use super::{idioms, numbers};
+use super::{comparisons, idioms, numbers};
 
 /// Keywords that may follow `{%` without a space. Anything else, as in `printf '{%s}'`, is text.
 const STATEMENTS: [&str; 29] = [
@@ -187,7 +187,9 @@ pub(super) fn source(text: &str) -> Source {
         let code = &code[sign..];
         let is_calculated = tag.kind != Kind::Comment && !depth::is_too_deep(code);
         let tokens = if is_calculated { Token::all(code) } else { Vec::new() };
-        let mut additions = [numbers::additions(&tokens), idioms::additions(&tokens, &changed)].concat();
+        let mut additions =
+            [numbers::additions(&tokens), idioms::additions(&tokens, &changed), comparisons::additions(&tokens)]
+                .concat();
         additions.sort_by_key(|addition| addition.at);
         let mut done = 0;
         for Addition { at, text, replaced } in additions {

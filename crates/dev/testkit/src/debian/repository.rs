@@ -90,6 +90,23 @@ impl Repository {
         self.index();
     }
 
+    /// Downloads the packages of Debian that a system with this status file of dpkg lacks for these names.
+    pub fn add_from_debian(&self, status: &str, names: &str) {
+        fs_err::write(self.path("status"), status).unwrap();
+        let script = r#"mkdir -p downloads/partial
+            apt-get --quiet --assume-yes --download-only --no-install-recommends -o Debug::NoLocking=true \
+                -o "Dir::State::status=$PWD/status" -o "Dir::Cache::archives=$PWD/downloads" \
+                -o Dir::Cache::pkgcache= -o Dir::State::extended_states=/dev/null install $0
+            for file in downloads/*.deb; do
+                name=$(dpkg-deb --field "$file" Package)_debian_any
+                dpkg-deb --field "$file" >"$name.control"
+                mv "$file" "$name.deb"
+            done"#;
+        let downloaded = Command::new("sh").args(["-ec", script, names]).current_dir(self.folder()).output().unwrap();
+        assert!(downloaded.status.success(), "{downloaded:?}");
+        self.index();
+    }
+
     /// Writes the list of packages, and a Release file that refers to it.
     fn index(&self) {
         let mut packages = String::new();

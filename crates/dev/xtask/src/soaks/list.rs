@@ -114,6 +114,17 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("-p muster-agent --lib", &["contract::kills::"])),
     },
     Soak {
+        name: "applications",
+        what: "Runs `muster recipe test` on `postgresql` and `compose`, with edits, removal and a restore, and follows the guides \
+               to a web application and to Compose under requests. That web application, and the Slurm file of the README, are \
+               installed on used hosts that reach a mirror only through the owner.",
+        sources: &[PROGRAM, SANDBOX, HOSTS, RECIPES],
+        work: Work::Tests(Tests::new(
+            "--workspace --test ssh_hosts --test recipes",
+            &["offline::", "catalogue::applications::"],
+        )),
+    },
+    Soak {
         name: "software",
         what: "Runs tests that install much software: the example `intranet`, units, reloads, downloads and the software of a \
                recipe on used hosts; playbooks, collected journals, dnf and Muster's own package on sandbox nodes; and \

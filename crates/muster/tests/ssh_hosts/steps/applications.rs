@@ -1,7 +1,9 @@
 //! Commands that follow changes, files that are written once, and the environment of a project's user.
 
+use muster_testkit::{Package, wait_for};
+
 use super::{Software, VENDOR};
-use crate::lab::{Lab, assert_says};
+use crate::lab::{Lab, PATIENCE, assert_says};
 
 const NGINX: &str = "units: { nginx: { files: [/etc/nginx] } }";
 const SITE: &str = "site: { test: test -L /etc/nginx/sites-enabled/wiki, undo: rm /etc/nginx/sites-enabled/wiki, \
@@ -77,4 +79,35 @@ fn pip_runs_as_the_owner_of_its_folder() {
     up(2).success();
     assert_eq!(lab.ask(state), "2");
     lab.muster("plan --detailed-exitcode").success();
+}
+
+#[test]
+fn a_plan_calls_a_removal_by_its_name_and_does_not_ask_about_an_edited_line() {
+    let lab = Lab::used(1);
+    let lines = |path: &str, line: &str| format!("{path}: {{ create: true, lines: ['{line}'] }}");
+    let files =
+        |alias, denied| format!("files: {{ {}, {} }}", lines("/etc/aliases", alias), lines("/etc/hosts.deny", denied));
+    lab.up_with(&files("root: ada", "ALL: 192.0.2.1")).success();
+    let plan = |keys: &str| {
+        lab.describe_used(&format!("hosts: [a1], {keys}"));
+        lab.muster("plan").success()
+    };
+
+    assert!(!plan(&files("root: ben", "ALL: 192.0.2.1")).to_string().contains("opens access"));
+    assert_says(&plan(&files("root: ada", "ALL: 192.0.2.2")), &["opens access"]);
+    assert_says(&plan("packages: [{ name: unzip, absent: true }]"), &["remove package unzip"]);
+}
+
+#[test]
+fn progress_names_the_installation_while_an_earlier_file_awaits_its_validator() {
+    let lab = Lab::used(1);
+    let script = "until [ -e /go ]; do sleep 0.1; done";
+    let files = [("/usr/bin/checker", "#!/bin/sh\n")];
+    lab.hosts.repository().add("slow", &Package { script, files: &files, ..Package::default() });
+    lab.describe_used("hosts: [a1], packages: [slow], files: { /a: a, /srv/b: { content: b, validate: checker } }");
+    let up = lab.sandbox.start(&["up", "--yes"]);
+    wait_for("the name of the step", PATIENCE, || up.stderr().lines().find(|line| line.contains("  step ")).map(drop));
+    lab.ask("touch /go");
+    let shown = up.wait().success().stderr;
+    assert!(shown.lines().any(|line| line.contains("  step ") && line.contains(": packages")), "{shown}");
 }

@@ -22,7 +22,7 @@ const VENDOR: &str = "/run/repository/vendor";
 const REPOSITORY: &str =
     "repositories: { vendor: { source: 'file:/run/repository/vendor ./', key: key.asc, packages: [engine] } }";
 
-trait Software {
+pub(crate) trait Software {
     /// nginx closes its ports a moment after its reload has returned.
     fn wait_for_sites(&self, ports: &str);
 

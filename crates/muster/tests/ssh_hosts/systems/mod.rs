@@ -24,7 +24,7 @@ pub(crate) fn imitation(system: Imitation, count: u8, packages: &[&str]) -> Lab 
 }
 
 /// Commands without a cluster file also find the hosts.
-fn with_config(mut lab: Lab) -> Lab {
+pub(crate) fn with_config(mut lab: Lab) -> Lab {
     lab.sandbox.set_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
     lab
 }

@@ -127,7 +127,32 @@ fn a_daemon_that_rpm_starts_waits_for_its_settings() {
     lab.describe_used(&format!("hosts: [admin@a1], packages: [held, escaped], {files}"));
     lab.muster("up --yes").success();
     lab.hosts.run("a1", "systemctl is-active unit1 && systemctl is-active unit2");
-    assert_eq!(lab.hosts.run("a1", "cd /var/tmp; xargs <held; xargs <escaped; sort -u homes"), "own\nshipped own\n/root\n");
+    assert_eq!(
+        lab.hosts.run("a1", "cd /var/tmp; xargs <held; xargs <escaped; sort -u homes"),
+        "own\nshipped own\n/root\n"
+    );
+}
+
+#[test]
+#[ignore = "soak systems"]
+fn dnf_reaches_its_server_through_the_owner() {
+    let lab = rocky("rpm_add tool 1; rpm_publish");
+    let packed = lab.hosts.run("a1", "tar -C /var/local -c rpms | base64");
+    let unpack = format!(
+        "base64 -d {} | tar -xC {}",
+        lab.sandbox.write("rpms", &packed).display(),
+        lab.hosts.repository().folder().display()
+    );
+    lab.run(&["sh", "-c", &unpack]).success();
+    let _mirror = crate::offline::serve_mirror(&lab);
+    lab.hosts.run(
+        "a1",
+        "rm -r /var/local/rpms; dnf clean all; sed -i 's|file:.*/rpms|http://10.92.0.1:8000/rpms|' /etc/yum.repos.d/*",
+    );
+
+    lab.describe_used("hosts: [admin@a1], packages: [tool]");
+    assert_says(&lab.muster("up --yes").success(), &["route 10.92.0.1:8000"]);
+    lab.hosts.run("a1", "rpm --query tool");
 }
 
 /// Debian has no Grafana, so the package has a web server in its place.

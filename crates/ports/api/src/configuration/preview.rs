@@ -30,6 +30,9 @@ pub struct PreviewRequest {
     /// The manifests of the document's trees that the node may lack, in base64, by their hashes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub manifests: BTreeMap<String, String>,
+    /// Whether the node tries to connect to the package servers that the document needs.
+    #[serde(default)]
+    pub tries_servers: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +55,8 @@ pub struct Preview {
     pub notices: Vec<Notice>,
     /// The text that each appending step would look for and replace, by the id of the step.
     pub additions: BTreeMap<String, EarlierAddition>,
+    /// The package servers that the steps need and that the node cannot reach, as `HOST:PORT`.
+    pub unreachable_servers: Vec<String>,
 }
 
 /// Why the node would certainly fail.
@@ -81,6 +86,23 @@ pub struct Notice {
     /// What happens, as text for people.
     pub effect: String,
     pub interrupts_work: bool,
+    /// Whether the item leaves the node.
+    #[serde(default)]
+    pub is_removal: bool,
+}
+
+impl Notice {
+    pub fn new(item: String, effect: String) -> Self {
+        Self { item, effect, interrupts_work: false, is_removal: false }
+    }
+
+    pub fn interrupting_if(self, interrupts_work: bool) -> Self {
+        Self { interrupts_work, ..self }
+    }
+
+    pub fn removal_if(self, is_removal: bool) -> Self {
+        Self { is_removal, ..self }
+    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use muster_api::{
     Difference, Notice, ObserveRequest, Observed, Origins, Preview, PreviewRequest, Removal, StepRefusal,
 };
 use muster_cloudinit::content::{Content, Manifest};
+use muster_cloudinit::kinds::software::servers::Server;
 use muster_cloudinit::{Absent, Class, Grant, GrantKind, Item, Section, Step, StepKind, grants, parse_document};
 use muster_stdx::chain;
 use muster_types::Redacted;
@@ -19,6 +20,7 @@ use super::removal::removal;
 use super::request::blocking;
 use super::step_runner::Mode;
 use super::steps::kinds::copy::handover::Handover;
+use super::steps::kinds::software::package_route::survey;
 use super::steps::kinds::unit::watched_folders;
 use super::steps::kinds::{Forecast, copy};
 use super::steps::undo::Undoer;
@@ -37,7 +39,8 @@ impl Applier {
 
     pub async fn preview(&self, request: PreviewRequest) -> Result<Preview, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
-        blocking(move || shared.preview(&request)).await?
+        let (preview, servers) = blocking(move || shared.preview(&request)).await??;
+        Ok(Preview { unreachable_servers: survey::unreachable(servers).await, ..preview })
     }
 }
 
@@ -104,7 +107,8 @@ impl Shared {
         Ok(observed)
     }
 
-    fn preview(&self, request: &PreviewRequest) -> Result<Preview, ApplyRefusal> {
+    /// Also returns the package servers that are to be tried.
+    fn preview(&self, request: &PreviewRequest) -> Result<(Preview, BTreeSet<Server>), ApplyRefusal> {
         let (text, origins) = (request.document.expose(), &request.origins);
         let mut document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
@@ -205,7 +209,8 @@ impl Shared {
         let grants = Grants { machine: &machine, ..self.grants() };
         predict_access(&grants, &document.steps, &mut preview)
             .map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))?;
-        Ok(preview)
+        let servers = request.tries_servers.then(|| survey::needed(&machine, &document.steps, &running));
+        Ok((preview, servers.unwrap_or_default()))
     }
 }
 
@@ -215,7 +220,7 @@ fn possible_restarts(steps: &[Step], running: &[&Step]) -> Option<Notice> {
     let names = watched_folders::watchers(steps).map(|unit| unit.name.as_str());
     let names: Vec<&str> = names.filter(|name| !running.contains(format!("units[{name}]").as_str())).collect();
     let effect = "restarted or reloaded if a command of `ensure` changes a watched path".to_owned();
-    (!names.is_empty()).then(|| Notice { item: format!("unit:{}", names.join(",")), effect, interrupts_work: false })
+    (!names.is_empty()).then(|| Notice::new(format!("unit:{}", names.join(",")), effect))
 }
 
 fn predict_access(list: &Grants<'_>, steps: &[Step], preview: &mut Preview) -> Result<(), steps::StepError> {

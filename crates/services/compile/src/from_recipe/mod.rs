@@ -100,14 +100,18 @@ pub(crate) fn from_recipes(
         Some(Selected { reference, function: function(recipe, reference.value.role.as_deref(), reference.span, out)? })
     });
     let selected: Vec<Selected<'_>> = selected.collect();
-    let early =
-        Early { cluster: conditions.cluster, group: Some(inputs.group.name.as_str()), sources: conditions.sources };
+    let early = Early {
+        cluster: conditions.cluster,
+        group: Some(inputs.group.name.as_str()),
+        sources: conditions.sources,
+        filters: conditions.templates.configuration(),
+    };
     let mut all = FromRecipes::default();
     if selected.is_empty() {
         let origin = recipes.first().map(|(_, recipe)| origin(recipe, &[]));
         let resolved = inputs.vars.iter().map(|vars| variables::resolve(vars, early, out));
         let (vars, late_vars): (Vec<Tree>, _) =
-            resolved.map(|(vars, late)| (vars.clone(), LateVariables::new(&vars, &late, early.sources))).unzip();
+            resolved.map(|(vars, late)| (vars.clone(), LateVariables::new(&vars, &late, early))).unzip();
         all.each.push(OfRecipe { origin, typed_vars: vars.clone(), vars, late_vars, ..OfRecipe::default() });
         return all;
     }
@@ -132,7 +136,7 @@ pub(crate) fn from_recipes(
             out.extend(function.check_vars(&merged, unknown, reference.span, names));
             let completed = function.completed(&merged);
             let typed = function.typed(&completed);
-            own.late_vars.push(LateVariables::new(&typed, &late, early.sources));
+            own.late_vars.push(LateVariables::new(&typed, &late, early));
             own.typed_vars.push(typed);
             for (condition, verdict) in conditions.decide(function, &own.named_values, (&completed, &late), out) {
                 own.conditions.add(kind, condition, verdict);

@@ -7,7 +7,8 @@ use muster_doc::template::Names;
 use muster_doc::template::{Environment, Rest, TemplateError, Value, error_with_hint};
 use sha2::{Digest as _, Sha256, Sha512};
 
-use super::{allocation, collection_filters, format_filters, key_filters, random_filters, text_filters};
+use super::pattern_filters::{self, Dialect};
+use super::{allocation, collection_filters, format_filters, key_filters, random_filters, text_filters, yaml_filters};
 
 /// Names by which a template is recognised as ours, and not as one of another program.
 pub(crate) const NAMES: Names = Names {
@@ -48,6 +49,8 @@ pub(crate) fn add(environment: &mut Environment<'static>) {
     collection_filters::add(environment);
     format_filters::add(environment);
     text_filters::add(environment);
+    pattern_filters::add(environment, Dialect::Python);
+    yaml_filters::add(environment);
     key_filters::add(environment);
     random_filters::add(environment);
     environment.add_function("cut", |text: &str, start: usize, end: usize| -> String {
@@ -68,8 +71,10 @@ fn from_json(json: serde_json::Value) -> Value {
 }
 
 /// Hashes a text; returns lower-case hex.
-fn hash(text: &str, kind: Option<&str>) -> Result<String, TemplateError> {
-    match kind.unwrap_or("sha256") {
+pub(crate) fn hash(text: &str, kind: Option<&str>) -> Result<String, TemplateError> {
+    // Passwords are derived with it, so neither default may silently take the place of the other.
+    let hint = "write `hash('sha256')` for the earlier result of Muster, or `hash('sha1')` for that of Ansible";
+    match kind.ok_or_else(|| error_with_hint("`hash` needs the name of an algorithm", hint))? {
         "sha256" => Ok(hex::encode(Sha256::digest(text))),
         "sha512" => Ok(hex::encode(Sha512::digest(text))),
         "sha1" => Ok(hex::encode(sha1::Sha1::digest(text))),

@@ -1,12 +1,10 @@
-//! Provides Ansible's filters that write JSON, YAML, comments and password hashes.
+//! Provides Ansible's filters that write JSON, comments and password hashes.
 
 #![expect(clippy::needless_pass_by_value, reason = "the template engine passes named arguments by value")]
 
 use std::borrow::Cow;
 
-use muster_doc::SourceMap;
-use muster_doc::template::jinja::json_text;
-use muster_doc::template::to_value;
+use muster_doc::template::jinja::{json_dumps, json_text};
 use muster_doc::template::{Environment, Kwargs, TemplateError, Value, ValueKind, error_with_hint};
 
 use super::collection_filters::{is_list, pairs};
@@ -17,57 +15,43 @@ const INDENT_MAX: usize = 9;
 const CRYPT_ROUNDS: u32 = 5000;
 
 #[derive(Clone, Copy)]
-struct Layout {
-    indent: usize,
+pub(super) struct Layout {
+    pub(super) indent: usize,
     sorts_keys: bool,
-    /// Whether a list or mapping of single values is written in one line.
-    is_compact: bool,
 }
 
 pub(super) fn add(environment: &mut Environment<'static>) {
-    environment.add_filter("to_nice_json", |value: &Value, named: Kwargs| Layout::new(&named, false)?.json(value));
-    environment.add_filter("to_json", to_json);
-    for (name, is_compact) in [("to_yaml", true), ("to_nice_yaml", false)] {
-        environment.add_filter(name, move |value: &Value, named: Kwargs| {
-            Layout::new(&named, is_compact)?.yaml(value).map(|text| text + "\n")
-        });
-    }
-    environment.add_filter("from_yaml", |text: &str| {
-        let (tree, _) = muster_doc::parse(&mut SourceMap::default(), "text", text);
-        tree.as_ref().map(to_value).ok_or_else(|| error_with_hint("the text is not YAML", "correct it"))
-    });
-    environment.add_filter("comment", comment);
+    environment.add_filter("to_nice_json", |value: &Value, named: Kwargs| Layout::new(&named, 4)?.json(value));
+    environment.add_filter("to_json", |value: &Value, named: Kwargs| to_json(value, &named, false));
+    add_comment(environment, false);
     environment.add_filter("password_hash", password_hash);
 }
 
-/// Without arguments, the keys are sorted. With `indent`, they keep their order unless `sort_keys` is set.
-fn to_json(value: &Value, named: Kwargs) -> Result<String, TemplateError> {
+/// `sorts_line`: whether the keys are sorted by default if there is no `indent`.
+pub(crate) fn to_json(value: &Value, named: &Kwargs, sorts_line: bool) -> Result<String, TemplateError> {
     let (indent, sorts_keys) = (named.get::<Option<usize>>("indent")?, named.get::<Option<bool>>("sort_keys")?);
     named.assert_all_used()?;
-    match (indent, sorts_keys) {
-        (Some(indent @ ..=INDENT_MAX), _) => {
-            Layout { indent, sorts_keys: sorts_keys.unwrap_or(false), is_compact: false }.json(value)
-        }
-        (None, None | Some(true)) => json_text(value),
-        _ => Err(error_with_hint(
+    match indent {
+        Some(indent @ ..=INDENT_MAX) => Layout { indent, sorts_keys: sorts_keys.unwrap_or(false) }.json(value),
+        Some(_) => Err(error_with_hint(
             "`to_json` cannot write this form",
             format!("give it an `indent` of up to {INDENT_MAX}"),
         )),
+        None => json_dumps(value, sorts_keys.unwrap_or(sorts_line)),
     }
 }
 
 impl Layout {
-    fn new(named: &Kwargs, is_compact: bool) -> Result<Self, TemplateError> {
-        let indent =
-            named.get::<Option<usize>>("indent")?.unwrap_or(if is_compact { 2 } else { 4 }).clamp(2, INDENT_MAX);
+    pub(super) fn new(named: &Kwargs, usual_indent: usize) -> Result<Self, TemplateError> {
+        let indent = named.get::<Option<usize>>("indent")?.unwrap_or(usual_indent).clamp(2, INDENT_MAX);
         let sorts_keys = named.get::<Option<bool>>("sort_keys")?.unwrap_or(true);
-        // No line is ever folded.
+        // Only YAML folds its lines.
         named.get::<Option<usize>>("width")?;
-        named.assert_all_used().map(|()| Self { indent, sorts_keys, is_compact })
+        named.assert_all_used().map(|()| Self { indent, sorts_keys })
     }
 
     /// The items of a list, or those of a mapping with their keys. Empty for other values.
-    fn children(self, value: &Value) -> Result<Vec<(Option<Value>, Value)>, TemplateError> {
+    pub(super) fn children(self, value: &Value) -> Result<Vec<(Option<Value>, Value)>, TemplateError> {
         if is_list(value) {
             return Ok(value.try_iter()?.map(|item| (None, item)).collect());
         }
@@ -93,67 +77,20 @@ impl Layout {
         }
         Ok(if lines.is_empty() { flat } else { enclosed(value, &(self.indented(&lines.join(",")) + "\n")) })
     }
-
-    fn is_block(self, value: &Value) -> Result<bool, TemplateError> {
-        Ok(self
-            .children(value)?
-            .iter()
-            .any(|(_, child)| !self.is_compact || is_list(child) || child.kind() == ValueKind::Map))
-    }
-
-    fn yaml(self, value: &Value) -> Result<String, TemplateError> {
-        let alone = yaml_scalar(value, false)?;
-        let is_block = self.is_block(value)?;
-        let mut parts = Vec::new();
-        for (key, child) in self.children(value)? {
-            let text = if is_block { self.yaml(&child)? } else { yaml_scalar(&child, true)? };
-            parts.push(match key.map(|key| yaml_scalar(&key, !is_block)).transpose()? {
-                Some(key) if !self.is_block(&child)? => format!("{key}: {text}"),
-                Some(key) if is_list(&child) => format!("{key}:\n{text}"),
-                Some(key) => self.indented(&format!("{key}:\n{text}")),
-                None if self.is_block(&child)? => format!("{:1$}", "-", self.indent) + &self.indented(&text),
-                None if is_block => format!("- {text}"),
-                None => text,
-            });
-        }
-        Ok(match parts[..] {
-            [] => alone,
-            _ if is_block => parts.join("\n"),
-            _ => enclosed(value, &parts.join(", ")),
-        })
-    }
 }
 
 fn enclosed(value: &Value, text: &str) -> String {
     if is_list(value) { format!("[{text}]") } else { format!("{{{text}}}") }
 }
 
-/// Quotes what YAML 1.1 or 1.2 would read as something other than this text.
-fn yaml_scalar(value: &Value, is_in_brackets: bool) -> Result<String, TemplateError> {
-    const WORDS: [&str; 11] = ["", "~", "=", "<<", "null", "true", "false", "yes", "no", "on", "off"];
-    let json = json_text(value)?;
-    let Some(text) = value.as_str().filter(|text| json.starts_with('"') && !text.contains(char::is_control)) else {
-        return Ok(json);
-    };
-
-    let is_numeric = text.trim_start_matches(['+', '-']).starts_with(|c: char| c.is_ascii_digit())
-        && text.matches('.').count() < 2
-        && text.chars().all(|c| c.is_ascii_digit() || "_.:+- TZ".contains(c));
-    let is_typed = is_numeric
-        || WORDS.contains(&text.to_lowercase().as_str())
-        || muster_doc::scalar::float(text).is_some()
-        || muster_doc::scalar::int(text).is_some();
-    let spaced = format!("{text} ");
-    let has_syntax = text.trim() != text
-        || text.starts_with(|c| "#,[]{}&*!|>'\"%@`".contains(c))
-        || ["- ", "? ", "---", "..."].iter().any(|start| spaced.starts_with(start))
-        || spaced.contains(": ")
-        || text.contains(" #")
-        || is_in_brackets && text.contains(|c| ",?[]{}:".contains(c));
-    Ok(if is_typed || has_syntax { format!("'{}'", text.replace('\'', "''")) } else { text.to_owned() })
+/// `trims_all`: whether the spaces at the ends of all lines are removed, instead of only those of empty lines.
+pub(crate) fn add_comment(environment: &mut Environment<'static>, trims_all: bool) {
+    environment.add_filter("comment", move |text: Cow<'_, str>, style: Option<&str>, named: Kwargs| {
+        comment(&text, style, &named, trims_all)
+    });
 }
 
-fn comment(text: Cow<'_, str>, style: Option<&str>, named: Kwargs) -> Result<String, TemplateError> {
+fn comment(text: &str, style: Option<&str>, named: &Kwargs, trims_all: bool) -> Result<String, TemplateError> {
     let [beginning, mark, end] = match style.unwrap_or("plain") {
         "plain" => ["", "# ", ""],
         "c" => ["", "// ", ""],
@@ -169,9 +106,13 @@ fn comment(text: Cow<'_, str>, style: Option<&str>, named: Kwargs) -> Result<Str
     };
     let mark = named.get::<Option<&str>>("decoration")?.unwrap_or(mark);
     named.assert_all_used()?;
-    let lines: Vec<String> =
-        format!("\n{text}\n").split('\n').map(|line| format!("{mark}{line}").trim_end().to_owned()).collect();
-    Ok(format!("{beginning}{}{end}", lines.join("\n")))
+    let bare = mark.trim_end();
+    let mut lines = format!("{mark}{}", text.replace('\n', &format!("\n{mark}")));
+    lines = lines.replace(&format!("{mark}\n"), &format!("{bare}\n"));
+    if trims_all {
+        lines = lines.split('\n').map(str::trim_end).collect::<Vec<_>>().join("\n");
+    }
+    Ok(format!("{beginning}{bare}\n{lines}\n{bare}{end}"))
 }
 
 /// A random salt would change every plan.

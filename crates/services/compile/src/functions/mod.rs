@@ -3,10 +3,12 @@
 mod allocation;
 pub(crate) mod collection_filters;
 pub(crate) mod filters;
-mod format_filters;
+pub(crate) mod format_filters;
 mod key_filters;
+pub(crate) mod pattern_filters;
 mod random_filters;
-mod text_filters;
+pub(crate) mod text_filters;
+pub(crate) mod yaml_filters;
 
 pub(crate) use filters::{NAMES, add as configure};
 

@@ -6,8 +6,7 @@ use std::borrow::Cow;
 use std::path::PathBuf;
 
 use base64::Engine as _;
-use muster_doc::template::{Environment, Kwargs, Rest, TemplateError, Value, ValueKind, error_with_hint};
-use regex::{Captures, Regex, RegexBuilder};
+use muster_doc::template::{Environment, Kwargs, TemplateError, Value, ValueKind, error_with_hint};
 
 pub(super) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("bool", truth);
@@ -39,27 +38,18 @@ pub(super) fn add(environment: &mut Environment<'static>) {
     });
     environment.add_filter("path_join", |parts: Vec<String>| parts.iter().collect::<PathBuf>().display().to_string());
 
-    environment.add_filter("regex_escape", |text: Cow<'_, str>| regex::escape(&text).replace(' ', r"\ "));
-    environment.add_filter("regex_replace", replace);
-    environment.add_filter("regex_search", search);
-    environment.add_filter("regex_findall", find_all);
-    for (name, start) in [("match", r"\A"), ("search", ""), ("regex", "")] {
-        environment.add_test(
-            name,
-            move |text: Cow<'_, str>, pattern: &str, named: Kwargs| -> Result<bool, TemplateError> {
-                Ok(compile(&format!("{start}(?:{pattern})"), &named)?.is_match(&text))
-            },
-        );
-    }
     environment.add_test("version", compare_versions);
 }
 
-/// Only a few texts are true. Numbers and lists are true unless they are zero or empty.
-fn truth(value: &Value) -> Result<bool, TemplateError> {
-    if !matches!(mandatory(value, None)?.kind(), ValueKind::String | ValueKind::Plain) {
-        return Ok(value.is_true());
+/// Only a few texts are true. Ansible's result for other numbers and for lists depends on its version.
+pub(crate) fn truth(value: &Value) -> Result<bool, TemplateError> {
+    match mandatory(value, None)?.kind() {
+        ValueKind::String | ValueKind::Plain => {
+            Ok(["true", "yes", "on", "1"].contains(&value.to_string().to_lowercase().as_str()))
+        }
+        _ if !value.is_true() || *value == Value::from(1) => Ok(value.is_true()),
+        _ => Err(error_with_hint("`bool` takes a word, 0 or 1", "compare the value, or its `length`, with 0")),
     }
-    Ok(["true", "yes", "on", "1"].contains(&value.to_string().to_lowercase().as_str()))
 }
 
 fn mandatory(value: &Value, message: Option<String>) -> Result<Value, TemplateError> {
@@ -74,75 +64,6 @@ fn mandatory(value: &Value, message: Option<String>) -> Result<Value, TemplateEr
 
 fn start_of_name(path: &str) -> usize {
     path.rfind('/').map_or(0, |slash| slash + 1)
-}
-
-fn compile(pattern: &str, named: &Kwargs) -> Result<Regex, TemplateError> {
-    let mut builder = RegexBuilder::new(pattern);
-    builder.case_insensitive(named.get::<Option<bool>>("ignorecase")?.unwrap_or(false));
-    builder.multi_line(named.get::<Option<bool>>("multiline")?.unwrap_or(false));
-    named.assert_all_used()?;
-    builder.build().map_err(|error| {
-        let message = format!("invalid regular expression: {}", error.to_string().lines().last().unwrap_or_default());
-        error_with_hint(message, "lookarounds and references within a pattern are not supported")
-    })
-}
-
-/// Replaces `\1` and `\g<NAME>`, as Python does. A string literal turns `'\1'` into the character with that number.
-fn expand(replacement: &str, found: &Captures<'_>) -> String {
-    let group = |name: &str| {
-        name.parse().map_or_else(|_| found.name(name), |number| found.get(number)).map_or("", |it| it.as_str())
-    };
-    let mut text = String::new();
-    let mut letters = replacement.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\u{1}'..='\u{7}' => text += group(&u32::from(letter).to_string()),
-            '\\' => match letters.next() {
-                Some(digit @ '1'..='9') => text += group(&digit.to_string()),
-                Some('g') => {
-                    text += group(&letters.by_ref().skip(1).take_while(|letter| *letter != '>').collect::<String>());
-                }
-                Some('n') => text.push('\n'),
-                Some('t') => text.push('\t'),
-                Some('\\') | None => text.push('\\'),
-                Some(other) => text.extend(['\\', other]),
-            },
-            _ => text.push(letter),
-        }
-    }
-    text
-}
-
-fn replace(
-    text: Cow<'_, str>,
-    pattern: &str,
-    replacement: Option<String>,
-    named: Kwargs,
-) -> Result<String, TemplateError> {
-    let count = named.get::<Option<usize>>("count")?.unwrap_or(0);
-    let replacement = replacement.unwrap_or_default();
-    Ok(compile(pattern, &named)?
-        .replacen(&text, count, |found: &Captures<'_>| expand(&replacement, found))
-        .into_owned())
-}
-
-fn search(text: Cow<'_, str>, pattern: &str, groups: Rest<String>, named: Kwargs) -> Result<Value, TemplateError> {
-    Ok(match compile(pattern, &named)?.captures(&text) {
-        None => Value::from(()),
-        Some(found) if groups.is_empty() => found[0].into(),
-        Some(found) => groups.iter().map(|group| expand(group, &found)).collect(),
-    })
-}
-
-fn find_all(text: Cow<'_, str>, pattern: &str, named: Kwargs) -> Result<Value, TemplateError> {
-    let of_match = |found: Captures<'_>| {
-        let groups: Vec<&str> = found.iter().map(|group| group.map_or("", |it| it.as_str())).collect();
-        match groups[..] {
-            [only] | [_, only] => Value::from(only),
-            _ => groups[1..].iter().copied().collect(),
-        }
-    };
-    Ok(compile(pattern, &named)?.captures_iter(&text).map(of_match).collect())
 }
 
 /// Compares runs of digits as numbers, and other runs as text.

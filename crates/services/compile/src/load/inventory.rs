@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_doc::read::{Findings, MapReader};
-use muster_doc::template::Value;
+use muster_doc::template::{Configure, Value};
 use muster_doc::{Diagnostic, Node, Span, Tree, codes};
 use muster_inventory::HostVariables;
 use muster_inventory::{Host, Inventory, Skipped, Unsupported};
@@ -51,6 +51,7 @@ pub(super) struct Reference {
     pub(super) names: Option<String>,
     span: Span,
     origin: FilesOrigin,
+    filters: Configure,
 }
 
 /// What reading the inventories of a cluster file has produced, besides their hosts.
@@ -69,14 +70,14 @@ pub(crate) struct Inventories {
 }
 
 /// Replaces each `{ inventory: FILE, group: PATTERN }` in the `hosts` of groups.
-pub(crate) fn with_inventories(mut tree: Tree, folders: &Folders) -> (Tree, Inventories) {
+pub(crate) fn with_inventories(mut tree: Tree, folders: &Folders, filters: Configure) -> (Tree, Inventories) {
     let mut inventories = Inventories::default();
     if let Some(groups) = entry(&mut tree, "groups")
         && let Node::Map(groups) = &mut groups.node
     {
         for hosts in groups.iter_mut().filter_map(|(_, group)| entry(group, "hosts")) {
             if lists_inventory(hosts) {
-                *hosts = inventories.expanded(hosts, folders);
+                *hosts = inventories.expanded(hosts, folders, filters);
             }
         }
     }
@@ -104,7 +105,7 @@ impl Inventories {
         out.append(&mut self.findings.diagnostics);
     }
 
-    fn expanded(&mut self, hosts: &Tree, folders: &Folders) -> Tree {
+    fn expanded(&mut self, hosts: &Tree, folders: &Folders, filters: Configure) -> Tree {
         let mut expanded = Vec::new();
         for item in hosts.as_seq().unwrap_or(std::slice::from_ref(hosts)) {
             let Some(file) = item.get("inventory") else {
@@ -112,7 +113,7 @@ impl Inventories {
                 continue;
             };
 
-            if let Some(listed) = self.listed(item, file.span, folders) {
+            if let Some(listed) = self.listed(item, file.span, folders, filters) {
                 expanded.extend(listed.iter().map(|host| host_tree(host, file.span)));
             } else {
                 // With a stand-in, the rest of the file can still be checked.
@@ -125,7 +126,7 @@ impl Inventories {
     }
 
     /// Returns `None` only after it has reported an error.
-    fn listed(&mut self, item: &Tree, span: Span, folders: &Folders) -> Option<Vec<Settings>> {
+    fn listed(&mut self, item: &Tree, span: Span, folders: &Folders, filters: Configure) -> Option<Vec<Settings>> {
         let out = &mut self.findings;
         let mut map = MapReader::new(item, "an inventory", out)?;
         let file: Option<String> = map.required("inventory", "write the path of an inventory file", out);
@@ -136,7 +137,7 @@ impl Inventories {
         map.finish(out);
 
         let disk = folders.files();
-        let reference = Reference { file: file?, pattern, ignore, names, span, origin: disk.origin() };
+        let reference = Reference { file: file?, pattern, ignore, names, span, origin: disk.origin(), filters };
         let (hosts, hint) = if muster_inventory::is_table(&reference.file) {
             (self.tables.select(&reference, disk, folders.of(span)), "correct the table, and save it as CSV".to_owned())
         } else {
@@ -168,7 +169,7 @@ impl Reference {
         let inventory = inventory.map_err(|error| error.to_string())?;
         self.report_skipped(&inventory.skipped, out);
         self.report_skipped(&inventory.unmatched(&self.file, &self.pattern), out);
-        let variables = HostVariables::new(inventory.clone(), crate::functions::filters::add);
+        let variables = HostVariables::new(inventory.clone(), self.filters);
         let hash = hex::encode(files.hash.into_inner().finalize());
         hashes.push_str(&hash);
         let list = folder.join(format!(".hosts-{hash}.json"));

@@ -13,8 +13,8 @@ use crate::Source;
 use crate::assemble::SECTIONS;
 use crate::files::Files;
 use crate::kept_defaults::{
-    CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, FOLLOW_LINKS, KeptDefaults, KeptInGroup, PORT_FILTER, UNTIL_NEXT_FILE,
-    UsedRole, end_with_version, may_lack_fixed_address, vars_of_group,
+    ANSIBLE_RESULTS, CLOSE_INTERNAL_PORTS, FIXED_ADDRESS, FOLLOW_LINKS, KeptDefaults, KeptInGroup, PORT_FILTER,
+    UNTIL_NEXT_FILE, UsedRole, end_with_version, may_lack_fixed_address, vars_of_group,
 };
 use crate::load::{Loader, with_inventories};
 
@@ -43,7 +43,7 @@ impl FormerDefaults {
         let Some((tree, folders)) = stored_file::read(source, files, profiles, &mut sources) else {
             return Self::all(false);
         };
-        let (tree, _) = with_inventories(tree, &folders);
+        let (tree, _) = with_inventories(tree, &folders, super::template_results::add_former);
         let (spec, _) = muster_spec::read_with(&tree, &Context { providers: &[] }, SECTIONS);
         let Some(spec) = spec else { return Self::all(has_edition(&tree)) };
 
@@ -104,7 +104,7 @@ impl FormerDefaults {
             self.recipes.as_ref().is_none_or(|recipes| recipes.contains(recipe))
         };
         let was_default = |key: &str| match key {
-            PORT_FILTER => true,
+            PORT_FILTER | ANSIBLE_RESULTS => true,
             CLOSE_INTERNAL_PORTS => !self.has_edition && uses(key),
             _ => uses(key),
         };

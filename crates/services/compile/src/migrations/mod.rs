@@ -7,6 +7,7 @@ pub(crate) mod internal_ports;
 mod machine_hashes;
 mod readable_files;
 pub(crate) mod stored_file;
+pub(crate) mod template_results;
 mod template_rules;
 
 pub(crate) use machine_hashes::Blocks;

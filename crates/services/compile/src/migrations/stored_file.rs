@@ -6,10 +6,11 @@ use std::sync::Arc;
 use muster_doc::template::Templates;
 use muster_doc::{SourceMap, Tree};
 
+use super::template_results::add_former;
+use crate::Source;
 use crate::files::Files;
 use crate::load::layers::{self, Folders};
 use crate::render::early::EarlyRender;
-use crate::{Source, functions};
 
 /// With its includes and profiles, and before its inventories are read.
 pub(super) fn read(
@@ -21,7 +22,7 @@ pub(super) fn read(
     let (tree, mut ignored) = muster_doc::parse_bytes(sources, &source.path, &source.text);
     let (tree, folders) = layers::with_includes(tree?, source, files, sources, &mut ignored);
     let tree = layers::with_profiles(tree, profiles, &mut ignored);
-    let mut templates = Templates::new(functions::configure);
+    let mut templates = Templates::new(add_former);
     let tree = EarlyRender { templates: &mut templates, sources, diagnostics: &mut ignored }.render(&tree);
     Some((tree, folders))
 }

@@ -23,17 +23,17 @@ impl EarlyRender<'_> {
         let Node::Map(entries) = &file.node else { return file.clone() };
         let cluster = file.get("cluster").and_then(Tree::as_str).unwrap_or_default();
         let vars = file.get("vars").filter(|vars| vars.as_map().is_some());
-        let sources = self.sources;
+        let (sources, filters) = (self.sources, self.templates.configuration());
         let context = |group: Option<&Key>, vars: Option<&Tree>| {
             let group = group.map(|key| key.text.as_str());
             let mut pairs = vec![("cluster", Value::from(cluster))];
             pairs.extend(group.map(|name| ("group", Value::from_pairs([("name", name)]))));
             // Their mistakes are reported with the groups.
             let none = Tree { node: Node::Map(Vec::new()), span: file.span };
-            let (vars, late) =
-                variables::resolve(vars.unwrap_or(&none), Early { cluster, group, sources }, &mut Vec::new());
+            let early = Early { cluster, group, sources, filters };
+            let (vars, late) = variables::resolve(vars.unwrap_or(&none), early, &mut Vec::new());
             let scope = Value::from_pairs(pairs);
-            with_variables(scope.clone(), LateVariables::new(&vars, &late, sources).over(to_value(&vars), scope))
+            with_variables(scope.clone(), LateVariables::new(&vars, &late, early).over(to_value(&vars), scope))
         };
         let entries = entries.iter().map(|(key, value)| {
             let value = match key.text.as_str() {

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use futures_util::Stream;
 use muster_api::access::Endings;
 use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, GossipConfig, LogStream, StatusReply};
+use muster_http_api::Duplex;
 use muster_store::StoreError;
 use muster_transport::Renewals;
 use muster_types::{Generation, NodeName, Redacted};
@@ -118,6 +119,11 @@ pub trait AgentLink: Send + Sync {
     /// Sends encoded pieces of content. The caller sets the time limit.
     async fn put_content(&self, _body: Vec<u8>) -> Result<(), LinkError> {
         Err(LinkError::Untrusted { reason: "it cannot receive files".to_owned() })
+    }
+
+    /// Opens a connection over which the node may ask for a package server.
+    async fn offer_package_route(&self) -> Result<Box<dyn Duplex>, LinkError> {
+        Err(LinkError::Untrusted { reason: "it cannot use a route".to_owned() })
     }
 
     async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError>;

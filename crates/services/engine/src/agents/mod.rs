@@ -2,6 +2,7 @@
 
 pub mod endings;
 pub(crate) mod link;
+pub(crate) mod package_route;
 pub(crate) mod ping;
 mod recent;
 pub(crate) mod script;

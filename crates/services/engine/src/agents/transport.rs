@@ -12,6 +12,7 @@ use muster_api::{
     AGENT_PORT, AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, ExecExit, ExecRequest, FRAME_BYTES_MAX, Frame,
     FrameKind, JoinRequest, LogStream, StatusReply,
 };
+use muster_http_api::Duplex;
 use muster_pki::Authority;
 use muster_provider::Dialer;
 use muster_stdx::chain;
@@ -184,6 +185,10 @@ impl AgentLink for TransportLink {
 
     async fn put_content(&self, body: Vec<u8>) -> Result<(), LinkError> {
         self.client.put_content(body).await.map_err(LinkError::from)
+    }
+
+    async fn offer_package_route(&self) -> Result<Box<dyn Duplex>, LinkError> {
+        Ok(Box::new(self.client.offer_package_route().await?))
     }
 
     async fn checks(&self, checks: &[Check]) -> Result<LinkStream<CheckEvent>, LinkError> {

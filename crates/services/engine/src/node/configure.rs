@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::EngineError;
 use crate::agents::link::{AgentLink, LinkError};
+use crate::agents::package_route::PackageRoute;
 use crate::compile::{Members, RenderFault, Rendered};
 use crate::engine::name_list::some;
 use crate::inspect::foreign_data::host_of;
@@ -31,6 +32,7 @@ use crate::planning::edits::change::EDITED_COMMANDS;
 use crate::planning::edits::executed_commands::{Rendering, as_run};
 use crate::planning::systems;
 use crate::records::lineage;
+use crate::resources::configuration::package_servers;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
 use crate::run::stragglers::Straggler;
@@ -209,11 +211,13 @@ pub(crate) async fn apply(
     let mut progress = Progress { reloads: reload, ..Progress::default() };
     let mut reported = String::new();
     let mut supplied = BTreeSet::new();
+    let route = PackageRoute::new(package_servers::approved(node.run.changes), steps);
     loop {
         let offered_sources = offered.difference(&supplied).cloned().collect();
         let mut request = ApplyRequest { reload: progress.reloads, offered_sources, ..request(node, rendered)? };
         way_in.add_to(&mut request.origins);
-        let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
+        let work = Box::pin(apply_once(node, link, &request, &mut progress));
+        let applied = tokio::time::timeout_at(deadline, route.open_during(link.as_ref(), work)).await;
         let error = match applied {
             Ok(Ok(())) => match progress.failed.take() {
                 None => return Ok(()),

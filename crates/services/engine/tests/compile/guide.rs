@@ -62,7 +62,7 @@ fn cluster_files_of_the_guides_are_right() {
         // Files and folders that the commands of a guide create do not exist here.
         // Bare metal and plug-ins need their real providers, with which their own tests check the guides.
         let is_left_out =
-            |text: &str| ["mounts:", "source: shop.conf", "metal:", "libvirt:"].iter().any(|key| text.contains(key));
+            |text: &str| ["mounts:", "source: shop", "metal:", "libvirt:"].iter().any(|key| text.contains(key));
         for text in files.filter(|text| text.contains("\ngroups:\n") && !is_left_out(text)) {
             // Some are pieces.
             let name = if text.lines().any(|line| line.starts_with("cluster:")) { "" } else { "cluster: demo\n" };

@@ -247,3 +247,42 @@ fn an_upgraded_cluster_follows_the_links_of_its_trees_while_it_has_any() {
     assert_eq!(follows(&text.replace("site }", "site, follow_links: false }"), &kept), (false, false));
     assert_eq!(follows(text, &values(&[])), (false, false));
 }
+
+#[test]
+fn a_stored_version_keeps_the_results_of_its_templates() {
+    let checkout = Checkout::new();
+    for (expression, former, today) in [
+        (r"'a\nb\n' | indent(1) ~ '.'", "a\n b.", Some("a\n b\n.")),
+        (r"'a\n' | regex_replace('a$', 'b')", "a\n", Some("b\n")),
+        (r"'<a' | regex_replace('\\<', '-')", "<-a", Some("-a")),
+        ("'a' | regex_replace('.*', 'b')", "b", Some("bb")),
+        ("('a: off' | from_yaml).a ~ '.'", "off.", Some("False.")),
+        ("{'b': 1, 'a': 2} | to_json", r#"{"a": 2, "b": 1}"#, Some(r#"{"b": 1, "a": 2}"#)),
+        (r"{'a': 'b\n'} | to_nice_yaml", "a: \"b\\n\"\n", Some("a: 'b\n\n    '\n")),
+        ("{'b': 1, 'a': 2} | tojson", r#"{"b": 1, "a": 2}"#, Some(r#"{"a": 2, "b": 1}"#)),
+        ("('~' | urlencode) ~ ('/' | escape)", "%7E&#x2f;", Some("~/")),
+        ("('7' > 10) ~ '.'", "True.", None),
+        ("(2 | bool) ~ '.'", "True.", None),
+        ("cut('a' | hash, 0, 4)", "ca97", None),
+    ] {
+        let template = serde_json::json!(format!("{{{{ {expression} }}}}"));
+        for keys in [
+            format!("files: {{ /f: {template} }}"),
+            format!("vars: {{ v: {template} }}, files: {{ /f: '{{{{ vars.v }}}}' }}"),
+        ] {
+            let text = format!(
+                "cluster: lab\nvars: {{ go: true }}\ngroups: {{ a: {{ {} }} }}",
+                keys.replace("\"{{ ", "\"{{ '' if not vars.go else ")
+            );
+            let content = |file: Compiled| {
+                let document = Document::parse(&document(&file, "a-1")).unwrap();
+                String::from_utf8(document.file("/f").unwrap().content.clone()).unwrap()
+            };
+            let kept = FormerDefaults::read(&checkout.source(&text), &Disk::within(None), &[]).of_stored_version();
+            assert_eq!(content(checkout.compile(&text, &kept)), former, "{text}");
+            let compiled =
+                super::common::compile_in(checkout.0.path(), "cluster.yaml", text.as_bytes(), None, &["local"]);
+            assert_eq!(compiled.ok().map(content).as_deref(), today, "{text}");
+        }
+    }
+}

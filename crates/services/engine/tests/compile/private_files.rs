@@ -19,7 +19,7 @@ groups:
     recipe: keys
     files:
       /direct: "password={{ secrets.db }}"
-      /derived: "{{ vars.login | hash }}"
+      /derived: "{{ vars.login | hash('sha256') }}"
       /of-account: { content: "{{ secrets.db }}", owner: "app:users" }
       /of-group: { content: "{{ secrets.db }}", owner: "root:app" }
       /with-mode: { content: "{{ secrets.db }}", mode: "0644" }

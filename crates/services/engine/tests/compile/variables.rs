@@ -1,5 +1,7 @@
 //! Tests variables that use others, Ansible's filters, and the warnings for what only looks like Ansible.
 
+use std::path::Path;
+
 use muster_cloudinit::{StepKind, parse_document};
 use muster_engine::compile::Compiled;
 use muster_pki::Secrets;
@@ -23,16 +25,25 @@ fn warnings(compiled: &Compiled) -> String {
     compiled.warnings.iter().flat_map(|found| [&found.message, "; ", &found.hint, "\n"]).collect()
 }
 
-/// Each expression is followed by what ansible-core 2.19 gives for it in a template, as JSON.
+/// The expressions that Muster refuses, although Ansible has a result for them.
+const REFUSED: [&str; 3] = [
+    "'a' | hash",
+    "'[1_000, 1:30, 1e3, 0o7]' | from_yaml",
+    "[2 | bool, 'y' | bool, none | bool, 1.0 | bool, [1] | bool]",
+];
+
+/// Each expression is followed by what ansible-core 2.19 gives for it in a template, as JSON, or by the word `error`.
 #[test]
-fn filters_give_the_results_of_ansible() {
+fn expressions_give_the_results_of_ansible() {
     let mut wrong = Vec::new();
     for case in include_str!("ansible-filters.txt").split("\n\n") {
         let (expression, expected) = case.split_once('\n').unwrap();
-        let found =
-            content(&compiled(&cluster("", &format!("{{% set own = node.name %}}{{{{ ({expression}) | to_json }}}}"))));
-        if found.parse::<Value>().unwrap() != expected.parse::<Value>().unwrap() {
-            wrong.push(format!("{case}\n{found}"));
+        let expected = expected.parse::<Value>().ok().filter(|_| !REFUSED.contains(&expression));
+        let file = cluster("", &format!("{{% set own = node.name %}}{{{{ ({expression}) | to_json }}}}"));
+        let found = compile_in(Path::new("."), "cluster.yaml", file.as_bytes(), None, &["local"])
+            .map(|compiled| content(&compiled));
+        if found.as_ref().ok().map(|text| text.parse::<Value>().unwrap()) != expected {
+            wrong.push(format!("{case}\n{:?}", found.map_err(|rejected| rejected.diagnostics)));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));

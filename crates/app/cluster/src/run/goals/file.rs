@@ -164,6 +164,11 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled, applied.as_ref().filter(|_| !is_preview));
         }
         prepared = prepared.with_changes(resources.changes.clone());
+        let factories = context.factories()?;
+        if let Some(files) = applied.as_ref().and_then(|applied| compiled.with_both_results(applied, &factories)) {
+            let changes = prepared.changed_results(&files);
+            prepared = prepared.with_changes(changes);
+        }
         prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));
         let upgrades = engine.upgrades(&prepared);
         let (mut entries, of_services) = Box::pin(PlannedWork::new(opened, context).interruptions(&upgrades)).await?;

@@ -3,9 +3,12 @@
 //! The result is never sent to a node. It only shows which commands in the file a node has already run: they must not run
 //! again just because their templates render differently today.
 
+mod engine_results;
+
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, Value};
 
+pub use self::engine_results::restore_results_of_engine;
 use super::{Prepared, SEEN, Templates, depth, is_whole_expression, new_environment, value};
 use crate::{Key, Node, Scalar, Style, Tree, scalar};
 

@@ -13,6 +13,7 @@ pub struct Consequence {
     pub package: String,
     /// As text for people.
     pub effect: String,
+    pub is_removal: bool,
 }
 
 /// It changes nothing, and so uses the package lists that the host has.
@@ -34,7 +35,7 @@ pub fn parse(output: &str) -> Vec<Consequence> {
             }
             _ => return None,
         };
-        Some(Consequence { package: package.to_owned(), effect })
+        Some(Consequence { package: package.to_owned(), is_removal: effect == REMOVED, effect })
     };
     output.lines().filter_map(consequence).collect()
 }
@@ -51,7 +52,7 @@ pub fn parse_removal(name: &str, output: &str) -> Vec<Consequence> {
         } else {
             format!("it needs {name}, and is removed with it")
         };
-        Consequence { package: package.to_owned(), effect }
+        Consequence { package: package.to_owned(), effect, is_removal: true }
     };
     output.lines().map(consequence).collect()
 }

@@ -1,5 +1,6 @@
 //! Streams the progress and output of a node's configuration to a client, until it is finished.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_api::{ApplyEvent, ConfigPhase, StepOutcome};
@@ -12,7 +13,15 @@ use crate::apply::progress::{EVENTS_MAX, Run, Slot, milliseconds};
 /// Events are created on demand from the state of the run and its log files, so a slow client needs no extra memory.
 pub(super) fn follow(run: &Arc<Run>, logs: &Logs, supervisor: &Supervisor) -> mpsc::Receiver<ApplyEvent> {
     let (sender, receiver) = mpsc::channel(EVENTS_MAX);
-    let mut follower = Follower { run: Arc::clone(run), logs: logs.clone(), step: 0, begun: None, warnings: 0 };
+    let mut follower = Follower {
+        run: Arc::clone(run),
+        logs: logs.clone(),
+        step: 0,
+        unreported: BTreeSet::new(),
+        known: 0,
+        begun: None,
+        warnings: 0,
+    };
     supervisor.spawn("apply stream", OnError::Log, async move { follower.stream(sender).await });
     receiver
 }
@@ -21,6 +30,9 @@ struct Follower {
     run: Arc<Run>,
     logs: Logs,
     step: usize,
+    /// The steps whose end has not been sent, among the first `known` ones.
+    unreported: BTreeSet<usize>,
+    known: usize,
     /// The log of the current step, once its start has been reported.
     begun: Option<Reader>,
     warnings: usize,
@@ -61,15 +73,18 @@ impl Follower {
             return Ok(Next::Event(ApplyEvent::Warning { message: message.clone() }));
         }
         let total = state.slots.len();
-        // Steps that end access follow those that a failure has left out.
-        if state.finished.is_some() {
-            self.step +=
-                state.slots.iter().skip(self.step).take_while(|slot| slot.outcome == StepOutcome::Pending).count();
+        self.unreported.extend(self.known..total);
+        self.known = total;
+        // A step may wait for a later one, or be left out after a failure.
+        let has_begun = |index: &usize| state.slots[*index].outcome != StepOutcome::Pending;
+        if self.begun.is_none() || !has_begun(&self.step) {
+            self.begun = None;
+            let Some(next) = self.unreported.iter().copied().find(has_begun) else {
+                return Ok(self.finished(state.finished, total));
+            };
+            self.step = next;
         }
-        let Some(slot) = state.slots.get(self.step).filter(|slot| slot.outcome != StepOutcome::Pending) else {
-            return Ok(self.finished(state.finished, total));
-        };
-        let slot = slot.clone();
+        let slot = state.slots[self.step].clone();
         drop(state);
         if slot.started && self.begun.is_none() {
             self.begun = Some(self.logs.reader(&slot.id));
@@ -84,7 +99,7 @@ impl Follower {
         if slot.outcome == StepOutcome::Running {
             return Ok(Next::Wait);
         }
-        self.step += 1;
+        self.unreported.remove(&self.step);
         self.begun = None;
         Ok(Next::Event(ended(slot)))
     }

@@ -18,6 +18,7 @@ use super::directory::rows::Rows;
 use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
 use super::grants::terms::Terms;
+use super::kinds::software::package_route::PackageRoute;
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
 use crate::apply::subprocess::StepLog;
@@ -46,6 +47,7 @@ pub(crate) struct Machine {
     pub(in crate::apply) sent_manifests: Arc<BTreeMap<ContentHash, Arc<Manifest>>>,
     /// In a preview, the records of copies as the handover would leave them: JSON, by their keys.
     pub(super) planned_records: Arc<BTreeMap<String, Vec<u8>>>,
+    pub(in crate::apply) package_route: Arc<PackageRoute>,
     /// Of the step that is running.
     warnings: Arc<Mutex<Vec<String>>>,
     /// Units for which systemd is not asked again.
@@ -58,6 +60,7 @@ impl Machine {
             content: Arc::new(ContentStore::new(root.join("var/lib/muster/apply").join(CONTENT))),
             sent_manifests: Arc::default(),
             planned_records: Arc::default(),
+            package_route: Arc::default(),
             root,
             node,
             answers: Arc::default(),
@@ -82,6 +85,7 @@ impl Machine {
             barred: Arc::clone(&self.barred),
             content: Arc::clone(&self.content),
             is_without_agent: self.is_without_agent,
+            package_route: Arc::clone(&self.package_route),
             ..Self::new(self.root.clone(), self.node.clone())
         }
     }

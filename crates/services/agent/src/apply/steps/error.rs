@@ -223,8 +223,8 @@ impl StepError {
                 "install them on the host, whose /usr the node uses, or choose another image for the node"
             }
             Self::NoWayOut { .. } => {
-                "give the node a route to them, or use an image that contains the packages; if Muster builds the \
-                 node's image, `muster up --replace` creates a new node that has them"
+                "run `muster up` again, whose plan offers the servers that this machine can reach; if Muster builds the \
+                 node's image, `muster up --replace` creates a new node that has the packages"
             }
             Self::NoPackageManager { .. } => "install them yourself, or use an image that contains them",
             Self::Exit { .. } | Self::Unreachable { .. } | Self::Unpacking | Self::StillFails => {

@@ -10,6 +10,7 @@ impl Agent {
     pub(super) async fn preview(&self, document: &str) -> Result<Preview, ApplyRefusal> {
         self.applier
             .preview(PreviewRequest {
+                tries_servers: false,
                 document: Redacted::new(document.to_owned()),
                 origins: Origins::default(),
                 manifests: [].into(),

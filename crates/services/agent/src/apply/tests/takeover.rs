@@ -48,7 +48,8 @@ impl Agent {
         let (login_account, login_keys) = (Some(account.to_owned()), Some("ssh-rsa AAAAada".to_owned()));
         let origins = Origins { login_account, login_keys, ..request(1, document).origins };
         let text = Redacted::new(document.to_owned());
-        let question = PreviewRequest { document: text, origins: origins.clone(), manifests: [].into() };
+        let question =
+            PreviewRequest { tries_servers: false, document: text, origins: origins.clone(), manifests: [].into() };
         let preview = self.applier.preview(question).await.unwrap();
         let events =
             reported(self.applier.apply(ApplyRequest { origins, ..request(1, document) }).await.unwrap()).await;
@@ -361,7 +362,7 @@ async fn the_plan_asks_only_about_a_commit_that_deletes_files_of_the_host_or_can
     }
 
     let document = Redacted::new(checkout("gone", commits[3]));
-    let question = PreviewRequest { document, origins: Origins::default(), manifests: [].into() };
+    let question = PreviewRequest { tries_servers: false, document, origins: Origins::default(), manifests: [].into() };
     assert!(asks(&agent.applier.preview(question).await.unwrap()));
 
     let preview = agent.edit(&checkout("code", commits[3])).await;

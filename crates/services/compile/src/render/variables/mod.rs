@@ -7,11 +7,13 @@ pub(super) mod empty;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, holds_template, to_value};
+use muster_doc::template::{
+    Configure, Enumerator, Object, Prepared, Templates, Value, error_with_hint, holds_template, to_value,
+};
 use muster_doc::{Diagnostic, Node, SourceMap, Span, Tree, codes};
 use parking_lot::Mutex;
 
-use crate::functions::filters::{self, NAMES};
+use crate::functions::filters::NAMES;
 
 /// The longest chain of variables that use each other.
 const DEPTH_MAX: usize = 20;
@@ -22,6 +24,7 @@ pub(crate) struct Early<'a> {
     pub(crate) cluster: &'a str,
     pub(crate) group: Option<&'a str>,
     pub(crate) sources: &'a SourceMap,
+    pub(crate) filters: Configure,
 }
 
 /// The variables that need a node or a secret.
@@ -72,7 +75,7 @@ struct NotYetKnown;
 pub(crate) fn resolve(vars: &Tree, early: Early<'_>, out: &mut Vec<Diagnostic>) -> (Tree, BTreeSet<String>) {
     let mut resolved = vars.clone();
     let mut late = BTreeSet::new();
-    let Some(parsed) = Parsed::new(vars, |_| true, early.sources, out) else { return (resolved, late) };
+    let Some(parsed) = Parsed::new(vars, |_| true, early, out) else { return (resolved, late) };
     let unknown = || Value::from_object(NotYetKnown);
     let group = early.group.map_or_else(unknown, |name| {
         Value::from_object(WithName { scope: unknown(), name: "name", value: name.into() })
@@ -133,8 +136,8 @@ pub(crate) fn only_in_inventory(
 }
 
 impl LateVariables {
-    pub(crate) fn new(vars: &Tree, names: &BTreeSet<String>, sources: &SourceMap) -> Self {
-        Self(Parsed::new(vars, |name| names.contains(name), sources, &mut Vec::new()))
+    pub(crate) fn new(vars: &Tree, names: &BTreeSet<String>, early: Early<'_>) -> Self {
+        Self(Parsed::new(vars, |name| names.contains(name), early, &mut Vec::new()))
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -152,7 +155,7 @@ impl Parsed {
     fn new(
         vars: &Tree,
         is_chosen: impl Fn(&str) -> bool,
-        sources: &SourceMap,
+        Early { sources, filters, .. }: Early<'_>,
         out: &mut Vec<Diagnostic>,
     ) -> Option<Arc<Self>> {
         // Ansible renders its own settings.
@@ -162,7 +165,7 @@ impl Parsed {
             .filter(|(key, value)| is_chosen(&key.text) && !key.text.starts_with("ansible_") && holds_template(value));
         let mut chosen = chosen.peekable();
         chosen.peek()?;
-        let mut templates = Templates::new(filters::add);
+        let mut templates = Templates::new(filters);
         let variables = chosen
             .filter_map(|(key, value)| {
                 let is_sibling = |name: &str| name != key.text && bare_names::is_free(name) && vars.get(name).is_some();

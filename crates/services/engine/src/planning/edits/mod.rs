@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod change;
+mod changed_results;
 pub(crate) mod executed_commands;
 pub(crate) mod memo;
 pub(crate) mod previews;

@@ -2,6 +2,7 @@
 
 mod dangers;
 pub(crate) mod kept;
+pub(crate) mod package_servers;
 pub(crate) mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use muster_api::{Condition, Notice, Removal};
 use muster_cloudinit::edit::NodeEdit;
-use muster_cloudinit::{Effect, Item};
+use muster_cloudinit::{Effect, Item, gives_access, items};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
@@ -24,17 +25,20 @@ pub(super) struct Configuration;
 #[async_trait]
 impl<'a> Resource<WithNodes<'a>> for Configuration {
     /// The plan for the nodes has collected the previews.
-    type Seen = ();
+    type Seen = package_servers::Wanted;
 
-    async fn observe(&self, _: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
-        Ok(())
+    async fn observe(&self, inputs: PlanInputs<'a>) -> Result<Self::Seen, EngineError> {
+        Ok(package_servers::observe(&inputs.prepared.edits).await)
     }
 
-    fn plan(&self, inputs: PlanInputs<'a>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'a>, wanted: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let (config, prepared) = (&inputs.engine.config, inputs.prepared);
         let mut plan = shared::plan(inputs);
         plan.changes.extend(dangers::of_leaving(config, &prepared.observation, prepared.plan.actions()));
         plan.changes.extend(notices(&prepared.edits));
+        let (routes, warnings) = package_servers::plan(wanted);
+        plan.changes.extend(routes);
+        plan.warnings.extend(warnings);
 
         let desired: BTreeMap<_, _> = prepared.desired.iter().map(|node| (&node.name, node)).collect();
         let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
@@ -50,7 +54,9 @@ impl<'a> Resource<WithNodes<'a>> for Configuration {
                 None if action.follows => Vec::new(),
                 None => from_record(&planned.edit),
             };
-            for removal in removals {
+            let edited = edited_lines(&planned.edit);
+            for mut removal in removals {
+                removal.opens_access &= !edited.contains(&removal.item);
                 grouped.entry(removal).or_default().push(action.node.clone());
             }
         }
@@ -80,6 +86,28 @@ impl<'a> Resource<WithNodes<'a>> for Configuration {
     }
 }
 
+/// The names of the lines that leave a file which gets at least as many new ones, unless that file decides on access.
+fn edited_lines(edit: &NodeEdit) -> BTreeSet<String> {
+    let mut leaving: BTreeMap<&String, Vec<String>> = BTreeMap::new();
+    for effect in &edit.left {
+        if let Item::Line { path, .. } = &effect.item {
+            leaving.entry(path).or_default().push(effect.item.to_string());
+        }
+    }
+    if leaving.is_empty() {
+        return BTreeSet::new();
+    }
+
+    let (before, after) = (items(edit.applied_steps()), items(&edit.next.steps));
+    leaving.retain(|path, lines| {
+        let is_of_file = |item: &&Item| matches!(item, Item::Line { path: other, .. } if other == *path);
+        after.difference(&before).filter(is_of_file).count() >= lines.len()
+            && !gives_access(path)
+            && !Item::File((*path).clone()).removal_opens_access()
+    });
+    leaving.into_values().flatten().collect()
+}
+
 /// One entry for each notice, with all its nodes.
 fn notices(edits: &Edits) -> impl Iterator<Item = ResourceChange> {
     let mut grouped: BTreeMap<Notice, Vec<NodeName>> = BTreeMap::new();
@@ -88,9 +116,10 @@ fn notices(edits: &Edits) -> impl Iterator<Item = ResourceChange> {
             grouped.entry(notice.clone()).or_default().push(node.clone());
         }
     }
-    grouped.into_iter().map(|(Notice { item, effect, interrupts_work }, nodes)| {
+    grouped.into_iter().map(|(Notice { item, effect, interrupts_work, is_removal }, nodes)| {
+        let verb = if is_removal { ResourceVerb::Remove } else { ResourceVerb::Update };
         let reason = format!("on {}: {effect}", fold(&nodes));
-        ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, item, reason)
+        ResourceChange::new(verb, ResourceKind::Configuration, item, reason)
             .with_risk(Risk { interrupts_work, ..Risk::NONE })
     })
 }

@@ -78,7 +78,7 @@ impl Grants<'_> {
         let revocation = Revocation::new(self.machine, &known, &ending);
         let (mut ended, mut notices) = (Vec::new(), Vec::new());
         for (user, effect) in revocation.remaining_sudo(&grants(steps)).unwrap_or_default() {
-            notices.push(Notice { item: Item::User(user).to_string(), effect, interrupts_work: true });
+            notices.push(Notice::new(Item::User(user).to_string(), effect).interrupting_if(true));
         }
         for grant in &ending {
             // The run reports what cannot be looked up.

@@ -63,7 +63,7 @@ impl<'a> Revocation<'a> {
     pub(super) fn predict(&self, grant: &Grant) -> Result<(bool, Option<Notice>), StepError> {
         let (machine, user) = (self.machine, &grant.user);
         let notice = |effect: String, asks: bool| {
-            Some(Notice { item: Item::User(user.clone()).to_string(), effect, interrupts_work: asks })
+            Some(Notice::new(Item::User(user.clone()).to_string(), effect).interrupting_if(asks))
         };
         let remaining = match (self.exemption(grant), &grant.kind) {
             (Some(Exemption::Restored), _) => return Ok((false, None)),

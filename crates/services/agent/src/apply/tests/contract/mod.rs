@@ -120,7 +120,12 @@ impl<'a> Host<'a> {
         let preview = async || {
             agent
                 .applier
-                .preview(PreviewRequest { document: document(), origins: Origins::default(), manifests: manifests() })
+                .preview(PreviewRequest {
+                    tries_servers: false,
+                    document: document(),
+                    origins: Origins::default(),
+                    manifests: manifests(),
+                })
                 .await
                 .unwrap()
         };

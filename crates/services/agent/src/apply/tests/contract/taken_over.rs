@@ -21,7 +21,12 @@ async fn every_kind_keeps_the_contract_if_the_host_had_the_same_before() {
         let host = Host::with_the_same(kind, &sample).await;
         let agent = host.node.agent();
         let document = Redacted::new(host.documents[0].clone());
-        let request = PreviewRequest { document, origins: Origins::default(), manifests: manifests(&host.node.root()) };
+        let request = PreviewRequest {
+            tries_servers: false,
+            document,
+            origins: Origins::default(),
+            manifests: manifests(&host.node.root()),
+        };
         let notices = agent.applier.preview(request).await.unwrap().notices;
         let is_announced = notices.iter().any(|notice| notice.effect.contains("takes over"));
         assert!(is_announced || !KINDS.contains(&kind), "{}: {notices:?}", host.name);

@@ -154,8 +154,12 @@ impl Agent {
     async fn preview_with(&self, sites: &[&Site], document: &str) -> Preview {
         let sent = sites.iter().map(|site| (site.content().hash.to_string(), STANDARD.encode(site.manifest.encode())));
         let manifests: BTreeMap<String, String> = sent.collect();
-        let request =
-            PreviewRequest { document: Redacted::new(document.to_owned()), origins: Origins::default(), manifests };
+        let request = PreviewRequest {
+            tries_servers: false,
+            document: Redacted::new(document.to_owned()),
+            origins: Origins::default(),
+            manifests,
+        };
         self.applier.preview(request).await.unwrap()
     }
 

@@ -135,8 +135,18 @@ impl Previewer<'_> {
         let document = rest.filter(|_| !is_whole).unwrap_or(&edit.next).clone();
 
         let manifests = manifests::for_node(self.contents, self.prepared, &node.name, edit)?;
-        let request = PreviewRequest { document: Redacted::new(document.text().to_owned()), origins, manifests };
+        // Nobody approves the route of a repair, and a provider that builds images brings the packages itself.
+        let tries_servers = !self.is_unattended && !self.builds_image(node);
+        let text = Redacted::new(document.text().to_owned());
+        let request = PreviewRequest { document: text, origins, manifests, tries_servers };
         Ok(Question { limit: self.config.limits.list + document.time_for_tests(), document, request })
+    }
+
+    fn builds_image(self, node: &DesiredNode) -> bool {
+        self.config
+            .providers
+            .named(&node.provider)
+            .is_ok_and(|provider| provider.capabilities().image_builder.is_some())
     }
 
     fn answer(
@@ -171,10 +181,10 @@ impl Previewer<'_> {
 
 /// The host may still have a node, which leaves it first. The plan names each entry of `ensure` of a new node anyway.
 fn for_new_node(reply: Preview) -> Preview {
-    let Preview { refusals, mut notices, additions, .. } = reply;
+    let Preview { refusals, mut notices, additions, unreachable_servers, .. } = reply;
     let ensured = Item::Ensured(String::new()).to_string();
     notices.retain(|notice| !notice.item.starts_with(&ensured));
-    Preview { refusals, notices, additions, ..Preview::default() }
+    Preview { refusals, notices, additions, unreachable_servers, ..Preview::default() }
 }
 
 /// Replaces what the planner has derived from the records by what the nodes say. Returns whether any has said something.

@@ -146,12 +146,13 @@ impl Survey {
         let is_existing_host = Ledger::of(&self.recorded.machine).is_some();
         let replaced =
             self.changes().filter(|task| is_existing_host && task.is_of_host && task.action == Action::Replace);
-        let notice = |files: String| Notice {
-            item: copy.item().to_string(),
-            effect: format!(
-                "it replaces {files} of the host; the node keeps a backup, which returns when the entry leaves"
-            ),
-            interrupts_work: false,
+        let notice = |files: String| {
+            Notice::new(
+                copy.item().to_string(),
+                format!(
+                    "it replaces {files} of the host; the node keeps a backup, which returns when the entry leaves"
+                ),
+            )
         };
         let mut notices: Vec<Notice> = counted(replaced.count(), "file", "files").map(notice).into_iter().collect();
         notices.extend(self.takeover(copy));

@@ -69,7 +69,7 @@ impl Applies for Ensure {
             let effect = format!("{ABANDONED}; under a new name, the former `undo` would run");
             return Forecast {
                 obstacles: Vec::new(),
-                notices: vec![Notice { item: item(self), effect, interrupts_work: true }],
+                notices: vec![Notice::new(item(self), effect).interrupting_if(true)],
             };
         }
         if machine.is_without_agent {
@@ -80,7 +80,7 @@ impl Applies for Ensure {
             Ok(false) => FAILS.to_owned(),
             Err(error) => format!("{error}; the run repeats it"),
         };
-        Forecast { obstacles: Vec::new(), notices: vec![Notice { item: item(self), effect, interrupts_work: false }] }
+        Forecast { obstacles: Vec::new(), notices: vec![Notice::new(item(self), effect)] }
     }
 
     async fn apply(&self, context: &mut Context<'_>) -> Result<Applied, StepError> {

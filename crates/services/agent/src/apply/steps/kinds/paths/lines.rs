@@ -89,8 +89,7 @@ impl Applies for Lines {
         let edited = Edited::new(machine, self);
         let overridden = edited.iter().flat_map(|edited| edited.overridden_in_sshd(machine));
         let item = format!("lines:{}", self.path);
-        let mut notices: Vec<Notice> =
-            overridden.map(|effect| Notice { item: item.clone(), effect, interrupts_work: false }).collect();
+        let mut notices: Vec<Notice> = overridden.map(|effect| Notice::new(item.clone(), effect)).collect();
         if Ledger::of(machine).is_some() && edited.as_ref().is_ok_and(|edited| edited.taken_over > 0) {
             notices
                 .push(Notice { item, ..takeover::notice(&Item::File(self.path.clone()), "lines that the file has") });

@@ -37,8 +37,7 @@ impl Applies for Download {
         let is_first = Installed::read(machine, &self.item(), &self.path)
             .is_ok_and(|installed| installed.manifest.entries.is_empty());
         let is_used = path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
-        let notice =
-            Notice { item: self.item().to_string(), effect: Self::OVERWRITES.to_owned(), interrupts_work: true };
+        let notice = Notice::new(self.item().to_string(), Self::OVERWRITES.to_owned()).interrupting_if(true);
         let mut notices = if is_first && is_used { vec![notice] } else { Vec::new() };
         if self.form == DownloadForm::Commit && Ledger::of(machine).is_some() {
             notices

@@ -34,7 +34,7 @@ pub(super) fn notice(machine: &Machine, checkout: &Download) -> Option<Notice> {
         Some(names) => format!("the commit deletes what the host had before the cluster: {}; {COPIES}", listed(&names)),
         None => format!("the node cannot read the commit yet, which may delete files that the host had; {COPIES}"),
     };
-    Some(Notice { item: checkout.item().to_string(), effect, interrupts_work: true })
+    Some(Notice::new(checkout.item().to_string(), effect).interrupting_if(true))
 }
 
 fn paths_of(commit: &Source) -> Option<BTreeSet<PathBuf>> {

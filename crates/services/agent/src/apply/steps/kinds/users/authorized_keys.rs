@@ -81,7 +81,7 @@ pub(super) fn notices(machine: &Machine, user: &str, keys: &[String]) -> Vec<Not
     if let Ok(copies) = KeyCopies::find(machine, user, keys)
         && let Some(effect) = copies.remaining()
     {
-        notices.push(Notice { item: item.to_string(), effect, interrupts_work: copies.has_unexpected_remainder() });
+        notices.push(Notice::new(item.to_string(), effect).interrupting_if(copies.has_unexpected_remainder()));
     }
     notices
 }

@@ -88,7 +88,7 @@ impl Undoer<'_> {
 
 /// Tells a plan that the host has `what` already.
 pub(in crate::apply) fn notice(item: &Item, what: &str) -> Notice {
-    Notice { item: item.to_string(), effect: format!("the cluster takes over {what}"), interrupts_work: false }
+    Notice::new(item.to_string(), format!("the cluster takes over {what}"))
 }
 
 /// Other tools mark the files that they have written, so comments and empty lines do not count.

@@ -32,10 +32,10 @@ impl Applies for AbsentPackage {
     }
 
     fn forecast(&self, machine: &Machine) -> Forecast {
-        let notice = |found: Consequence| Notice {
-            item: Item::Package(found.package).to_string(),
-            effect: found.effect,
-            interrupts_work: true,
+        let notice = |found: Consequence| {
+            Notice::new(Item::Package(found.package).to_string(), found.effect)
+                .interrupting_if(true)
+                .removal_if(found.is_removal)
         };
         match consequences(machine, self) {
             Ok(all) => Forecast { obstacles: Vec::new(), notices: all.into_iter().map(notice).collect() },

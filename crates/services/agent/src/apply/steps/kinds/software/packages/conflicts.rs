@@ -40,6 +40,6 @@ pub(in crate::apply) async fn refuse_unplanned(
 pub(super) fn notices(machine: &Machine, key: &str) -> BTreeSet<Notice> {
     let names: Vec<String> = Ledger::on(machine).record(key).ok().flatten().unwrap_or_default();
     let notice =
-        |name| Notice { item: Item::Package(name).to_string(), effect: REMOVED.to_owned(), interrupts_work: true };
+        |name| Notice::new(Item::Package(name).to_string(), REMOVED.to_owned()).interrupting_if(true).removal_if(true);
     names.into_iter().map(notice).collect()
 }

@@ -100,11 +100,9 @@ impl Record {
     fn downgrade(&self, machine: &Machine) -> Option<Notice> {
         let installed = installed_version(machine, &self.package).ok()??;
         let effect = format!("it is downgraded from {installed} to {}", self.version);
-        super::database::is_higher_version(machine, &installed, &self.version).ok()?.then(|| Notice {
-            item: Item::Package(self.package.clone()).to_string(),
-            effect,
-            interrupts_work: true,
-        })
+        super::database::is_higher_version(machine, &installed, &self.version)
+            .ok()?
+            .then(|| Notice::new(Item::Package(self.package.clone()).to_string(), effect).interrupting_if(true))
     }
 
     /// A plan knows the version of a file only after the node has fetched it once. Until then, only a version that has come from

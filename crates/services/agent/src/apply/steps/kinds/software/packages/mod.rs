@@ -27,6 +27,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::unistd::{AccessFlags, access};
 use tokio::time::Instant;
 
+use super::package_route::Proxy;
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;
@@ -75,10 +76,10 @@ impl Applies for Packages {
         if !missing.is_empty() && machine.is_live() {
             let output =
                 subprocess::output_of(subprocess::command(Path::new(SHELL), &["-c", &simulation::script(missing)]));
-            notices.extend(simulation::parse(&output.unwrap_or_default()).into_iter().map(|found| Notice {
-                item: Item::Package(found.package).to_string(),
-                effect: found.effect,
-                interrupts_work: true,
+            notices.extend(simulation::parse(&output.unwrap_or_default()).into_iter().map(|found| {
+                Notice::new(Item::Package(found.package).to_string(), found.effect)
+                    .interrupting_if(true)
+                    .removal_if(found.is_removal)
             }));
         }
         Forecast { obstacles: Vec::new(), notices: notices.into_iter().collect() }
@@ -301,7 +302,8 @@ async fn run_unlocked(
     loop {
         wait_for_locks(context, locks, until).await?;
         let running = daemons::running(context.machine).await?;
-        let code = subprocess::run(context, command()).await?;
+        let proxy = Proxy::start(context.machine).await?;
+        let code = subprocess::run(context, proxy.serving(command())).await?;
         daemons::note_escaped(context.machine, running).await?;
         // Another program may have been faster.
         if code == 0 || held(context.machine, locks).is_none() || Instant::now() >= until {

@@ -13,6 +13,7 @@ use environment::{Distribution, distributions, skeleton};
 use muster_cloudinit::Pip;
 
 use super::installed::{Content, Installed, Name, Stage, sha256_of};
+use super::package_route::Proxy;
 use super::{blocking, take_over};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::resolve;
@@ -204,6 +205,9 @@ async fn run_pip(
     context: &mut Context<'_>,
 ) -> Result<(), StepError> {
     let command = account.command(&installed.folder.join("bin/python3"), &[&INSTALL, arguments].concat());
+    let proxy = Proxy::start(context.machine).await?;
+    // A user could read the password of the proxy.
+    let command = if account.uid().is_none() { proxy.serving(command) } else { command };
     match subprocess::run(context, command).await? {
         0 => Ok(()),
         code => Err(StepError::Exit { program: "pip install".to_owned(), code }),

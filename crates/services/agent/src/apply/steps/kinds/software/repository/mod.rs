@@ -36,11 +36,9 @@ impl Applies for Repository {
     fn forecast(&self, machine: &Machine) -> Forecast {
         let mut forecast = self.named_packages().forecast(machine);
         match sources::of_host(machine, self) {
-            Ok(found) => forecast.notices.extend(found.map(|path| Notice {
-                item: format!("repository:{}", self.name),
-                effect: used_instead(&path),
-                interrupts_work: false,
-            })),
+            Ok(found) => forecast
+                .notices
+                .extend(found.map(|path| Notice::new(format!("repository:{}", self.name), used_instead(&path)))),
             Err(error) => forecast.obstacles.push(error),
         }
         forecast
