@@ -108,7 +108,8 @@ test:
       databases: [{ name: shop, from: [app], extensions: [pg_trgm] }, { name: wiki }]
       roles: [{ name: reports, database: shop, from: [app] }]
     groups:
-      db: { recipe: postgresql/server, image: debian-12 }
+      # PostgreSQL recommends these two. Other software may use them, so their timers outlast the recipe.
+      db: { recipe: postgresql/server, image: debian-12, packages: [logrotate, sysstat] }
       app: { recipe: postgresql/client, image: debian-12, count: 2..3 }
   write:
     on: app-1
@@ -158,6 +159,5 @@ test:
     - { vars: { settings: { max_connections: many } }, refused: max_connections }
   removed: { on: db-1, command: "ls /var/lib/postgresql/*/main/PG_VERSION" }
   loses_data: [db]
-  ignore: [logrotate.timer, sysstat-collect.timer, sysstat-summary.timer, sysstat.service]
   foreign_write: { on: db-1, command: "systemctl start postgresql; runuser -u postgres -- createdb billing" }
   foreign_verify: { on: db-1, command: "runuser -u postgres -- psql billing -c ''" }
