@@ -4,8 +4,9 @@
 
 use std::cell::Cell;
 
+use minijinja::tests::{is_ge, is_gt, is_le, is_lt};
 use minijinja::value::{Kwargs, Value, ValueKind};
-use minijinja::{Environment, Error, State, filters, tests};
+use minijinja::{Environment, Error, State, filters};
 
 use super::fault::error_with_hint;
 use super::operands::{Addition, Token};
@@ -20,10 +21,10 @@ pub(super) const CHECKS: [&str; 3] = ["_left", "_ordered", "_container"];
 
 type Comparison = fn(&Value, &Value) -> bool;
 pub(super) const TESTS: [(&[&str], Comparison); 4] = [
-    (&["<", "lt", "lessthan"], tests::is_lt),
-    (&["<=", "le"], tests::is_le),
-    (&[">", "gt", "greaterthan"], tests::is_gt),
-    (&[">=", "ge"], tests::is_ge),
+    (&["<", "lt", "lessthan"], is_lt),
+    (&["<=", "le"], is_le),
+    (&[">", "gt", "greaterthan"], is_gt),
+    (&[">=", "ge"], is_ge),
 ];
 
 type Sorter = fn(&State<'_, '_>, Value, Kwargs) -> Result<Value, Error>;

@@ -7,7 +7,8 @@ use super::with_packages;
 #[test]
 #[ignore = "soak applications"]
 fn the_guide_updates_and_restores_an_application_under_requests() {
-    let (lab, _mirror) = with_packages(3, "apache2-utils caddy gunicorn postgresql-client python3-psycopg2 rclone restic");
+    let (lab, _mirror) =
+        with_packages(3, "apache2-utils caddy gunicorn postgresql-client python3-psycopg2 rclone restic");
     // Caddy needs its port.
     lab.ask("systemctl disable --now nginx");
     let page = include_str!("../../../../../docs/guides/web-application.md");
