@@ -9,6 +9,8 @@ from typing import Any
 Json = dict[str, Any]
 
 PROJECT = "com.docker.compose.project"
+# It has a file for each project that has ever been started here. That file lists the mounted folders that hold data.
+STARTED = Path("/var/lib/docker/muster-compose")
 
 
 def settings() -> Json:

@@ -23,20 +23,25 @@ let:
 data:
   volumes:
     folders: /var/lib/docker/volumes
-    # The recipe would replace the containers of these projects, and use their volumes.
+    # The recipe would replace the containers of a project that it has not started, and use its volumes.
     find: |
-      for name in {{ vars.projects | map("basename") | join(" ") }}; do
+      for folder in {{ vars.projects | join(" ") }}; do
+        name=${folder##*/}
+        [ ! -e /etc/muster-compose.json ] || [ ! -e "/var/lib/docker/muster-compose/$name" ] || continue
         ls -d /var/lib/docker/volumes/"$name"_* 2>/dev/null || true
-        [ ! -e /run/docker.pid ] || docker ps --all --quiet --filter "label=com.docker.compose.project=$name" | sed 's/^/the container /'
+        for label in "project=$name" "project.working_dir=$folder"; do
+          [ ! -e /run/docker.pid ] || docker ps --all --filter "label=com.docker.compose.$label" | awk 'NR > 1 { print "the container " $NF }'
+        done | sort -u
       done
-    save: /usr/local/lib/muster-compose/volumes.py save
-    load: /usr/local/lib/muster-compose/volumes.py load
+    save: unshare --mount /usr/local/lib/muster-compose/volumes.py save
+    load: unshare --mount /usr/local/lib/muster-compose/volumes.py load
     verify: /usr/local/lib/muster-compose/volumes.py verify
     owners: numbers
 
 packages: "{{ system.docker + ['docker-compose', 'python3-yaml', 'rsync'] }}"
 starts: [containerd, docker.socket, docker]
 disks: [/var/lib/docker]
+check: { source: check.sh }
 without_login: [{ port: "{{ vars.ports }}", what: "{{ 'the published ports of containers' if vars.ports }}" }]
 
 files:
@@ -48,6 +53,7 @@ files:
 
 units:
   docker:
+  # Its files only make it wait for them. The reload applies them.
   "compose-{{ item | basename }}": { each: "{{ vars.projects }}", files: ["{{ item }}"], on_change: reload, timeout: 30m }
 
 reload:

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Saves, loads and verifies the dumps of all databases in $MUSTER_BACKUP_FOLDER. Each dump is one moment of its database.
 #   save      dumps the roles and the databases
-#   load      replaces the databases that have a dump, and leaves the others
+#   load      replaces the databases that have a dump, but only if all dumps load; it leaves the others
 #   verify    loads the dumps into a temporary server in $MUSTER_SCRATCH
 set -euo pipefail
 umask 077
@@ -13,7 +13,7 @@ sql() { as_postgres psql --no-psqlrc --quiet --tuples-only --no-align --set ON_E
 
 save() {
   local database file
-  sql --record-separator-zero --command "SELECT datname FROM pg_database WHERE datallowconn AND datname <> 'template1'" > "$folder/names"
+  sql --record-separator-zero --command "SELECT datname FROM pg_database WHERE datallowconn AND datname !~ '^(template1$|muster_loading_)'" > "$folder/names"
   while IFS= read -r -d '' database; do
     file=$(dump_of "$database")
     PGDATABASE=$database as_postgres pg_dump --format=custom --compress=0 --create > "$file"
@@ -23,7 +23,8 @@ save() {
 }
 
 # A name can have any character.
-dump_of() { echo "$folder/$(printf %s "$1" | sha256sum | cut -c 1-16).dump"; }
+key_of() { printf %s "$1" | sha256sum | cut -c 1-16; }
+dump_of() { echo "$folder/$(key_of "$1").dump"; }
 
 import_roles() {
   # shellcheck disable=SC2016
@@ -32,24 +33,45 @@ import_roles() {
   if [ "${MUSTER_HAS_SURVIVED-}" = 1 ]; then sed -n "${create}p"; else sed "$create"; fi < "$folder/roles.sql" | sql > /dev/null
 }
 
-import_databases() {
-  local database
+# Prints the statements of a dump that create the database itself, with its owner, rights and settings.
+definition_of() {
+  pg_restore --create --no-tablespaces --file - "$1" --use-list <(
+    pg_restore --create --list "$1" | grep -E '^[0-9]+; [0-9]+ [0-9]+ (DATABASE|(ACL|COMMENT|SECURITY LABEL) - DATABASE) '
+  )
+}
+
+drop_loaded() {
+  sql <<'END'
+SELECT format('DROP DATABASE %I WITH (FORCE)', datname) FROM pg_database WHERE datname ~ '^muster_loading_' \gexec
+END
+}
+
+# Loads each dump under another name. No application can connect to that.
+load_aside() {
+  local database aside errors
   while IFS= read -r -d '' database; do
-    as_postgres dropdb --if-exists --force --maintenance-db template1 -- "$database" < /dev/null
-    as_postgres pg_restore --create --exit-on-error --no-tablespaces --dbname template1 < "$(dump_of "$database")"
+    aside=muster_loading_$(key_of "$database")
+    definition_of "$(dump_of "$database")" | sed -n "s/^CREATE DATABASE .* WITH TEMPLATE/CREATE DATABASE $aside WITH TEMPLATE/p" | sql
+    errors=$(as_postgres pg_restore --exit-on-error --no-tablespaces --dbname "$aside" < "$(dump_of "$database")" 2>&1) && continue
+    drop_loaded
+    printf '%s\n' "$errors" "the dump of $database does not load, so no database is replaced: ${errors%%$'\n'*}" >&2
+    exit 1
   done < "$folder/names"
 }
 
 load() {
-  local dump
-  # Reads all of them before anything is deleted.
-  for dump in "$folder"/*.dump; do pg_restore --file /dev/null < "$dump"; done
+  local database
+  drop_loaded
   import_roles
-  # No application may write to a database that is half restored. The reload of the recipe admits them again.
-  sql <<'END'
-SELECT format('ALTER ROLE %I NOLOGIN', rolname) FROM pg_roles WHERE shobj_description(oid, 'pg_authid') = 'Managed by Muster' \gexec
+  load_aside
+  while IFS= read -r -d '' database; do
+    sql --set "name=$database" --set "aside=muster_loading_$(key_of "$database")" <<'END'
+SET client_min_messages = error;
+DROP DATABASE IF EXISTS :"name" WITH (FORCE);
+ALTER DATABASE :"aside" RENAME TO :"name";
 END
-  import_databases
+    definition_of "$(dump_of "$database")" | sed '/^CREATE DATABASE /d' | sql > /dev/null
+  done < "$folder/names"
 }
 
 verify() {
@@ -68,8 +90,7 @@ verify() {
     if ! kill -0 $server 2> /dev/null || ((SECONDS > 600)); then tail -n 1 "$MUSTER_SCRATCH/log" >&2; exit 1; fi
     sleep 0.2
   done
-  MUSTER_HAS_SURVIVED=0 import_roles
-  import_databases
+  MUSTER_HAS_SURVIVED=0 load
 }
 
 case $#:${1-} in

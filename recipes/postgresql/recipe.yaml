@@ -144,6 +144,7 @@ test:
         set -a; . /etc/postgresql-client/reports.env
         psql -Atc 'SELECT debit.amount + credit.amount FROM debit, credit' | grep -x 0
         psql -c 'DELETE FROM debit' 2>&1 | grep 'permission denied'
+        psql -c 'TABLE pg_authid' 2>&1 | grep 'permission denied'
     change:
       on: app-1
       command: set -a; . /etc/postgresql-client/shop.env; psql -c 'DROP TABLE t; UPDATE debit SET amount = 7'

@@ -219,6 +219,11 @@ soak! {
 }
 
 mod applications {
+    use std::path::Path;
+
+    use muster_testkit::guide::scenario;
+    use muster_testkit::program;
+
     use super::{follow, is_restored, new_sandbox, passes, require_nodes, survives_failures};
 
     fn passes_all_scenarios(recipe: &str) {
@@ -245,6 +250,22 @@ mod applications {
     fn guide_of_compose() {
         require_nodes();
         follow("compose");
+    }
+
+    fn run_section(name: &str) {
+        scenario::run(program!(), Path::new("crates/muster/tests/recipes/applications.md"), name);
+    }
+
+    #[test]
+    #[ignore = "soak applications"]
+    fn a_dump_that_does_not_load_replaces_no_database() {
+        run_section("a_dump_that_does_not_load_replaces_no_database");
+    }
+
+    #[test]
+    #[ignore = "soak applications"]
+    fn compose_applies_each_edit_once_and_keeps_all_volumes() {
+        run_section("compose_applies_each_edit_once_and_keeps_all_volumes");
     }
 }
 

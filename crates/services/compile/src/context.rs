@@ -525,6 +525,7 @@ pub(crate) struct Scope {
     /// Secrets of the file and of the group's recipe.
     pub(crate) secrets: Value,
     pub(crate) has_secrets: bool,
+    pub(crate) has_bare_names: bool,
     pub(crate) origin: Option<Origin>,
     /// The system that the name of the node's image stands for.
     pub(crate) image_system: Option<System>,
@@ -594,6 +595,7 @@ impl Object for Scope {
             "nodes" => Some(list(&self.view.nodes)),
             "let" => Some(self.named_values.clone()),
             "system" => self.system(),
+            _ if !self.has_bare_names => functions::find(key, self),
             _ => functions::find(key, self)
                 .or_else(|| look_up(&self.get_value_by_str("vars")?, key))
                 .or_else(|| look_up(&self.named_values, key))

@@ -120,8 +120,11 @@ pub(super) fn add(environment: &mut Environment<'static>) {
     }
     for (name, sorter) in SORTERS {
         environment.add_filter(name, move |state: &State<'_, '_>, items: Value, named: Kwargs| {
-            if items.kind() == ValueKind::Seq && !named.has("attribute") {
-                let types: Vec<Type> = items.try_iter()?.map(|item| Type::of(&item)).collect();
+            if items.kind() == ValueKind::Seq {
+                let attributes = named.peek::<Option<&str>>("attribute").ok().flatten().unwrap_or_default();
+                let steps = attributes.split(',').next().unwrap_or_default().split('.').filter(|step| !step.is_empty());
+                let key = |item| steps.clone().try_fold(item, |value: Value, step| value.get_attr(step.trim()));
+                let types: Vec<Type> = items.try_iter()?.map(|item| Type::of(&key(item).unwrap_or_default())).collect();
                 types.windows(2).try_for_each(|pair| pair[0].check_order(pair[1]))?;
             }
             sorter(state, items, named)

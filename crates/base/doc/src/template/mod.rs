@@ -22,7 +22,7 @@ pub mod recording;
 mod tags;
 mod value;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
 use std::sync::OnceLock;
@@ -60,6 +60,7 @@ pub const RENDERED_BYTES_MAX: usize = 64 << 20;
 thread_local! {
     /// The value of a scalar that consists of one expression, as the formatter received it.
     static SEEN: RefCell<Option<Value>> = const { RefCell::new(None) };
+    static SHOWS_NONE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Adds functions and filters to an environment.
@@ -139,14 +140,7 @@ fn new_environment(syntax: Option<SyntaxConfig>, configure: Configure) -> Enviro
     if let Some(syntax) = syntax {
         environment.set_syntax(syntax);
     }
-    environment.set_formatter(|out, state, value| {
-        recording::note(value);
-        SEEN.with_borrow_mut(|seen| *seen = Some(value.clone()));
-        match numbers::printed_list(value) {
-            Some(text) => out.write_str(&text).map_err(TemplateError::from),
-            None => escape_formatter(out, state, value),
-        }
-    });
+    environment.set_formatter(|out, state, value| print(out, state, value, SHOWS_NONE.get()));
     environment.add_function("fail", fault::refuse);
     environment.add_filter("python", |value: &Value| jinja::printed(value));
     comparisons::add(&mut environment);
@@ -158,6 +152,30 @@ fn new_environment(syntax: Option<SyntaxConfig>, configure: Configure) -> Enviro
     environment
 }
 
+/// As in Ansible, a result without a value gives no text.
+fn print(
+    out: &mut minijinja::Output<'_>,
+    state: &mut TemplateState<'_, '_>,
+    value: &Value,
+    shows_none: bool,
+) -> Result<(), TemplateError> {
+    recording::note(value);
+    SEEN.with_borrow_mut(|seen| *seen = Some(value.clone()));
+    match numbers::printed_list(value) {
+        Some(text) => out.write_str(&text).map_err(TemplateError::from),
+        None if value.is_none() && !shows_none => Ok(()),
+        None => escape_formatter(out, state, value),
+    }
+}
+
+/// Runs renderings in which a result without a value is the word `None`, so that they show where such results are inserted.
+pub fn showing_none<T>(renderings: impl FnOnce() -> T) -> T {
+    let before = SHOWS_NONE.replace(true);
+    let result = renderings();
+    SHOWS_NONE.set(before);
+    result
+}
+
 impl Templates {
     pub fn new(configure: Configure) -> Self {
         let environment = new_environment(tags::syntax(), configure);
@@ -167,6 +185,11 @@ impl Templates {
     /// For other templates of the same file.
     pub fn configuration(&self) -> Configure {
         self.configure
+    }
+
+    /// Whether its configuration has added a function or value of this name.
+    pub fn has_global(&self, name: &str) -> bool {
+        self.environment.globals().any(|(known, _)| known == name)
     }
 
     /// Parses every template of a tree.

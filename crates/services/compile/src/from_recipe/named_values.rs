@@ -10,7 +10,7 @@ use muster_recipe::{Function, is_named_condition};
 
 use super::conditions::{self, Verdict};
 use crate::context::{Asked, noting};
-use crate::render::variables::bare_names::with_variables;
+use crate::render::variables::bare_names::{self, with_variables};
 
 /// Values that use each other are computed by nested calls. Computing all others in advance limits their depth.
 const ON_DEMAND_MAX: usize = 32;
@@ -135,9 +135,10 @@ impl Conditions<'_> {
         out: &mut Vec<Diagnostic>,
     ) -> Vec<(String, Verdict)> {
         let (cluster, provider, typed) = (self.cluster, self.provider, to_value(&function.typed(vars)));
+        let has_bare_names = bare_names::are_allowed(self.templates);
         let scope = |values| {
             let names = [("cluster", Value::from(cluster)), ("provider", Value::from(provider)), ("let", values)];
-            with_variables(Value::from_pairs(names), typed.clone())
+            with_variables(Value::from_pairs(names), typed.clone(), has_bare_names)
         };
         let values = NamedValues::with_first(entries, entries.len(), |template, earlier| {
             self.templates.render(template, &scope(earlier), self.sources)

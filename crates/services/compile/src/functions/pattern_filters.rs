@@ -82,7 +82,7 @@ impl Dialect {
         let (mut result, mut done) = (String::new(), 0);
         for found in self.matches(text, pattern, named, count)? {
             result += text.get(done..range(&found).start).unwrap_or_default();
-            result += &self.expand(replacement, &found)?.unwrap_or_default();
+            result += &self.expand(replacement, pattern, &found)?.unwrap_or_default();
             done = range(&found).end;
         }
         Ok(result + &text[done..])
@@ -93,27 +93,33 @@ impl Dialect {
         if groups.is_empty() {
             return Ok(text[range(&found)].into());
         }
-        groups.iter().map(|group| self.expand(group, &found).map(Value::from)).collect()
+        groups.iter().map(|group| self.expand(group, pattern, &found).map(Value::from)).collect()
     }
 
     /// Replaces `\1` and `\g<NAME>`. A string literal turns `'\1'` into the character with that number.
     /// `None` if the replacement has only groups that took no part in the match.
-    fn expand(self, replacement: &str, found: &Captures<'_>) -> Result<Option<String>, TemplateError> {
+    fn expand(self, replacement: &str, pattern: &str, found: &Captures<'_>) -> Result<Option<String>, TemplateError> {
         let is_strict = self == Self::Python;
-        let group = |name: &str| match name.parse::<usize>() {
-            Ok(number) if number >= found.len() && is_strict => {
-                Err(error_with_hint(format!("the pattern has no group {number}"), "correct the replacement"))
+        let group = |name: &str| {
+            let (exists, part) = match name.parse::<usize>() {
+                Ok(number) => (number < found.len(), found.get(number)),
+                Err(_) => (pattern.contains(&format!("<{name}>")), found.name(name)),
+            };
+            if is_strict && !exists {
+                return Err(error_with_hint(format!("the pattern has no group `{name}`"), "correct the replacement"));
             }
-            Ok(number) => Ok(found.get(number).map(|it| it.as_str().to_owned())),
-            Err(_) => Ok(found.name(name).map(|it| it.as_str().to_owned())),
+            Ok(part.map(|part| part.as_str().to_owned()))
         };
         let mut text = (!is_strict).then(String::new);
-        let mut letters = replacement.chars();
+        let mut letters = replacement.chars().peekable();
         while let Some(letter) = letters.next() {
             let part = match letter {
                 '\u{1}'..='\u{7}' => group(&u32::from(letter).to_string())?,
                 '\\' => match letters.next() {
-                    Some(digit @ '1'..='9') => group(&digit.to_string())?,
+                    Some(digit @ '1'..='9') => {
+                        let second = letters.next_if(|next| is_strict && next.is_ascii_digit());
+                        group(&[digit].into_iter().chain(second).collect::<String>())?
+                    }
                     Some('g') => group(&letters.by_ref().skip(1).take_while(|it| *it != '>').collect::<String>())?,
                     Some('n') => Some("\n".to_owned()),
                     Some('t') => Some("\t".to_owned()),

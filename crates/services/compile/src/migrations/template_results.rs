@@ -11,6 +11,7 @@ use muster_store::ProviderChoice;
 use crate::functions::pattern_filters::{self, Dialect};
 use crate::functions::{filters, format_filters, text_filters, yaml_filters};
 use crate::kept_defaults::ANSIBLE_RESULTS;
+use crate::render::variables::bare_names;
 use crate::{Compiled, KeptDefaults, Options, compile_retaining};
 
 /// The filters of a file with these kept defaults.
@@ -21,6 +22,7 @@ pub(crate) fn filters_for(kept: &KeptDefaults) -> Configure {
 pub(super) fn add_former(environment: &mut Environment<'static>) {
     filters::add(environment);
     restore_results_of_engine(environment);
+    environment.add_global(bare_names::SWITCHED_OFF, true);
     pattern_filters::add(environment, Dialect::Rust);
     format_filters::add_comment(environment, true);
     yaml_filters::add_writers(environment, false);
@@ -35,20 +37,27 @@ pub(super) fn add_former(environment: &mut Environment<'static>) {
 }
 
 impl Compiled {
-    /// This file with the former results and with today's, if it is the first after the version `applied` to have today's.
-    /// A file that only compiles today has been edited for that.
-    pub fn with_both_results(&self, applied: &Self, factories: &[Arc<dyn Factory>]) -> Option<[Self; 2]> {
-        let is_former = |file: &Self| file.kept_defaults.contains_key(ANSIBLE_RESULTS);
-        if !is_former(applied) || is_former(self) {
-            return None;
-        }
-        let mut former = self.kept_defaults.clone();
-        former.insert(ANSIBLE_RESULTS.to_owned(), "false".to_owned());
-        Some([self.compiled_again(&former, factories)?, self.compiled_again(&self.kept_defaults, factories)?])
+    /// Whether this file is the first after the version `applied` to have today's results.
+    pub fn ends_former_results(&self, applied: &Self) -> bool {
+        applied.kept_defaults.contains_key(ANSIBLE_RESULTS) && !self.kept_defaults.contains_key(ANSIBLE_RESULTS)
     }
 
-    fn compiled_again(&self, kept: &KeptDefaults, factories: &[Arc<dyn Factory>]) -> Option<Self> {
-        let reading = &self.reading;
+    /// This file with the former results and with today's. If it needs today's to compile, the version `applied` stands in.
+    pub fn with_both_results(&self, applied: &Self, factories: &[Arc<dyn Factory>]) -> Option<[Self; 2]> {
+        let mut former = self.kept_defaults.clone();
+        former.insert(ANSIBLE_RESULTS.to_owned(), "false".to_owned());
+        let both = |file| {
+            Some([
+                self.compile_like(file, &former, factories)?,
+                self.compile_like(file, &self.kept_defaults, factories)?,
+            ])
+        };
+        both(self).or_else(|| both(applied))
+    }
+
+    /// Compiles a file again, for the nodes and with the secrets of this one.
+    fn compile_like(&self, file: &Self, kept: &KeptDefaults, factories: &[Arc<dyn Factory>]) -> Option<Self> {
+        let reading = &file.reading;
         let options = Options {
             provider: if let ProviderChoice::Given(name) = &reading.provider { Some(name) } else { None },
             image: reading.image.as_deref(),
@@ -56,10 +65,10 @@ impl Compiled {
             agent: None,
             profiles: &reading.profiles,
             factories,
-            files: &self.content_source(),
+            files: &file.content_source(),
         };
-        let mut again = compile_retaining(self.source.clone()?, &options, &self.retained, kept).ok()?;
-        again.keep_recorded(reading);
+        let mut again = compile_retaining(file.source.clone()?, &options, &file.retained, kept).ok()?;
+        again.keep_recorded(&self.reading);
         again.give_secrets(self.secrets.clone());
         Some(again)
     }

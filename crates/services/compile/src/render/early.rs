@@ -4,7 +4,7 @@
 use muster_doc::template::{Prepared, Templates, Value, holds_template, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
-use super::variables::bare_names::with_variables;
+use super::variables::bare_names::{self, with_variables};
 use super::variables::empty::EmptyVariables;
 use super::variables::{self, Early, LateVariables};
 use crate::functions::NAMES;
@@ -24,6 +24,7 @@ impl EarlyRender<'_> {
         let cluster = file.get("cluster").and_then(Tree::as_str).unwrap_or_default();
         let vars = file.get("vars").filter(|vars| vars.as_map().is_some());
         let (sources, filters) = (self.sources, self.templates.configuration());
+        let has_bare_names = bare_names::are_allowed(self.templates);
         let context = |group: Option<&Key>, vars: Option<&Tree>| {
             let group = group.map(|key| key.text.as_str());
             let mut pairs = vec![("cluster", Value::from(cluster))];
@@ -33,7 +34,11 @@ impl EarlyRender<'_> {
             let early = Early { cluster, group, sources, filters };
             let (vars, late) = variables::resolve(vars.unwrap_or(&none), early, &mut Vec::new());
             let scope = Value::from_pairs(pairs);
-            with_variables(scope.clone(), LateVariables::new(&vars, &late, early).over(to_value(&vars), scope))
+            with_variables(
+                scope.clone(),
+                LateVariables::new(&vars, &late, early).over(to_value(&vars), scope),
+                has_bare_names,
+            )
         };
         let entries = entries.iter().map(|(key, value)| {
             let value = match key.text.as_str() {
@@ -118,8 +123,11 @@ impl EarlyRender<'_> {
     fn render_prepared(&mut self, prepared: &Prepared, context: &Value) -> Result<Tree, Vec<Diagnostic>> {
         let get = |name| context.get_attr(name).unwrap_or_default();
         let warnings = EmptyVariables::of(&get("vars")).written_by(|vars| {
-            let context =
-                with_variables(Value::from_pairs([("cluster", get("cluster")), ("group", get("group"))]), vars);
+            let context = with_variables(
+                Value::from_pairs([("cluster", get("cluster")), ("group", get("group"))]),
+                vars,
+                bare_names::are_allowed(self.templates),
+            );
             self.templates.render(prepared, &context, self.sources).ok()
         });
         self.diagnostics.extend(warnings);

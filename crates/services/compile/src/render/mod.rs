@@ -206,6 +206,7 @@ impl Compiled {
             image_system: group.choice(index).image.as_deref().and_then(System::of_image),
             secrets: self.secrets_of(origin.as_ref()),
             has_secrets: true,
+            has_bare_names: variables::bare_names::are_allowed(&self.templates),
             origin,
             group: view.group(node.group.as_str()).cloned(),
             node: Some(node),

@@ -286,3 +286,15 @@ fn a_stored_version_keeps_the_results_of_its_templates() {
         }
     }
 }
+
+#[test]
+fn a_stored_version_has_no_bare_names_and_writes_the_word_none() {
+    let checkout = Checkout::new();
+    let text = "cluster: lab\nvars: { port: 81, other: '{{ port }}' }\n\
+                groups: { a: { files: { /f: \"{{ port | default(80) }} {{ vars.other }} {{ 'a' | regex_search('b') }}.\" } } }";
+    let kept = FormerDefaults::read(&checkout.source(text), &Disk::within(None), &[]).of_stored_version();
+    for (kept, expected) in [(kept, "80 {{ port }} None."), (KeptDefaults::new(), "81 81 .")] {
+        let document = parsed(&document(&checkout.compile(text, &kept), "a-1"));
+        assert_eq!(String::from_utf8_lossy(&document.file("/f").unwrap().content), expected);
+    }
+}

@@ -164,9 +164,8 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled, applied.as_ref().filter(|_| !is_preview));
         }
         prepared = prepared.with_changes(resources.changes.clone());
-        let factories = context.factories()?;
-        if let Some(files) = applied.as_ref().and_then(|applied| compiled.with_both_results(applied, &factories)) {
-            let changes = prepared.changed_results(&files);
+        if let Some(applied) = applied.as_ref().filter(|applied| compiled.ends_former_results(applied)) {
+            let changes = prepared.changed_results(compiled.with_both_results(applied, &context.factories()?).as_ref());
             prepared = prepared.with_changes(changes);
         }
         prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));

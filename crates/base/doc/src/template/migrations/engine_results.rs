@@ -4,9 +4,10 @@ use minijinja::value::Kwargs;
 use minijinja::{Environment, Value, filters, tests};
 
 use crate::template::comparisons::{CHECKS, SORTERS, TESTS};
-use crate::template::{numbers, quote};
+use crate::template::{numbers, print, quote};
 
 pub fn restore_results_of_engine(environment: &mut Environment<'static>) {
+    environment.set_formatter(|out, state, value| print(out, state, value, true));
     environment.add_filter("indent", filters::indent);
     environment.add_test("sequence", tests::is_sequence);
     environment.add_test("number", numbers::is_number);

@@ -22,7 +22,9 @@ impl Templates {
 fn environment(configure: fn(&mut Environment<'static>)) -> Environment<'static> {
     let mut syntax = SyntaxConfig::builder();
     syntax.trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true);
-    new_environment(syntax.build().ok(), configure)
+    let mut environment = new_environment(syntax.build().ok(), configure);
+    restore_results_of_engine(&mut environment);
+    environment
 }
 
 fn render(tree: &Tree, environment: &Environment<'_>, context: &Value) -> Option<Tree> {

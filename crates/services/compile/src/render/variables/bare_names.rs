@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use muster_doc::template::{Enumerator, Environment, Object, Value};
+use muster_doc::template::{Enumerator, Environment, Object, Templates, Value};
 
 use crate::functions::filters::{self, NAMES};
 
 /// The names that some templates have besides `NAMES`.
 const LOCAL_NAMES: [&str; 4] = ["item", "let", "surveyed", "system"];
+
+/// An environment with a value of this name has no bare names.
+pub(crate) const SWITCHED_OFF: &str = "_without_bare_names";
 
 static TAKEN: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     let mut environment = Environment::new();
@@ -22,10 +25,15 @@ static TAKEN: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
 pub(crate) struct WithVariables {
     scope: Value,
     vars: Value,
+    has_bare_names: bool,
 }
 
-pub(crate) fn with_variables(scope: Value, vars: Value) -> Value {
-    Value::from_object(WithVariables { scope, vars })
+pub(crate) fn with_variables(scope: Value, vars: Value, has_bare_names: bool) -> Value {
+    Value::from_object(WithVariables { scope, vars, has_bare_names })
+}
+
+pub(crate) fn are_allowed(templates: &Templates) -> bool {
+    !templates.has_global(SWITCHED_OFF)
 }
 
 /// Whether a variable with this name can be written without `vars.`.
@@ -42,7 +50,12 @@ impl Object for WithVariables {
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
         match key.as_str()? {
             "vars" => Some(self.vars.clone()),
-            name => look_up(&self.vars, name).or_else(|| self.scope.as_object()?.get_value(key)),
+            name if self.has_bare_names
+                && let Some(value) = look_up(&self.vars, name) =>
+            {
+                Some(value)
+            }
+            _ => self.scope.as_object()?.get_value(key),
         }
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use muster_doc::template::{Object, ObjectRepr};
-use muster_doc::template::{Value, ValueKind};
+use muster_doc::template::{Value, ValueKind, showing_none};
 use muster_doc::{Diagnostic, Node, Span, Tree, codes};
 
 use crate::Compiled;
@@ -145,7 +145,7 @@ impl<'a> EmptyVariables<'a> {
 
     /// `render` renders a template with the given variables, and returns `None` if that fails.
     pub(in crate::render) fn written_by(&self, render: impl Fn(Value) -> Option<Tree>) -> Vec<Diagnostic> {
-        [self.written_nulls(&render), self.true_words(&render)].concat()
+        [showing_none(|| self.written_nulls(&render)), self.true_words(&render)].concat()
     }
 
     fn true_words(&self, render: impl Fn(Value) -> Option<Tree>) -> Vec<Diagnostic> {
@@ -204,7 +204,7 @@ impl<'a> EmptyVariables<'a> {
                 let Some(other) = with_empty.get(span).filter(|other| *other != text) else { continue };
                 // The second test finds the word after a filter has encoded it.
                 if count_word(text) > count_word(other) || with_word.get(span) == Some(text) {
-                    let message = format!("`{path}` has no value, so the template writes the word `None`");
+                    let message = format!("`{path}` has no value, but the template writes it");
                     found.push(Diagnostic::warning(codes::TEMPLATE_UNDEFINED, message, HINT).at(*span, "used here"));
                 }
             }

@@ -166,9 +166,12 @@ impl Parsed {
         let mut chosen = chosen.peekable();
         chosen.peek()?;
         let mut templates = Templates::new(filters);
+        let has_bare_names = bare_names::are_allowed(&templates);
         let variables = chosen
             .filter_map(|(key, value)| {
-                let is_sibling = |name: &str| name != key.text && bare_names::is_free(name) && vars.get(name).is_some();
+                let is_sibling = |name: &str| {
+                    has_bare_names && name != key.text && bare_names::is_free(name) && vars.get(name).is_some()
+                };
                 Some((key.text.clone(), templates.prepare_variable(value, (&NAMES, &is_sibling), sources, out)?))
             })
             .collect();
@@ -194,7 +197,7 @@ impl OnDemand {
         }
 
         let value = Value::from_object(Self { waiting, ..self.clone() });
-        let scope = bare_names::with_variables(self.scope.clone(), value);
+        let scope = bare_names::with_variables(self.scope.clone(), value, bare_names::are_allowed(templates));
         let result = templates
             .render(template, &scope, sources)
             .map_err(|found| found.into_iter().take(1).map(|error| error.message).collect());

@@ -17,7 +17,7 @@ type Steps<'a> = BTreeMap<&'a StepId, &'a Step>;
 
 impl Prepared {
     /// Takes the file of the plan with the former results, and with today's. A changed file asks. A changed command or machine is refused.
-    pub fn changed_results(&self, files: &[Compiled; 2]) -> Vec<ResourceChange> {
+    pub fn changed_results(&self, files: Option<&[Compiled; 2]>) -> Vec<ResourceChange> {
         let entry =
             |reason: String| ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, NAME, reason);
         let asking = |reason: String| entry(reason).with_risk(Risk::INTERRUPTS_WORK);
@@ -26,6 +26,9 @@ impl Prepared {
             ..entry(format!("{CAUSE}, which would {what}; {KEEP}")).on(node)
         };
 
+        let Some(files) = files else {
+            return vec![asking("templates now have Ansible's results, which may be among the changes".to_owned())];
+        };
         let mut changes = Vec::new();
         if files[0].content_hash != files[1].content_hash {
             changes.push(asking(format!("{CAUSE}, which changes the settings of the cluster or of a group")));
@@ -38,13 +41,16 @@ impl Prepared {
 
         for action in self.plan.actions().iter().filter(|action| action.verb != Verb::Keep) {
             let node = &action.node;
-            let Some(applied) = self.edits.of(node).and_then(|planned| planned.from_record.applied.as_ref()) else {
-                continue;
-            };
+            let Some(edit) = self.edits.of(node).map(|planned| &planned.from_record) else { continue };
+            let Some(applied) = &edit.applied else { continue };
             let [Some(former), Some(today)] = files.each_ref().map(|file| self.edits.guess(file, node)) else {
                 continue;
             };
-            let [applied, former, today] = [applied, &former.document, &today.document].map(steps_by_id);
+            let [applied, next, mut former, mut today] =
+                [applied, &edit.next, &former.document, &today.document].map(steps_by_id);
+            // The user may have rewritten a template since the version that was compared.
+            today.retain(|id, _| !former.get(id).is_some_and(|step| has(&next, step)));
+            former.retain(|_, step| !has(&next, step));
 
             let repeated = without(&former, &today).find(|step| has(&applied, step) && is_other_command(step, &today));
             let added = without(&today, &former).filter(|step| !has(&applied, step));
