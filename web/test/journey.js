@@ -213,6 +213,13 @@ async function approvePlans({ page, dialog }) {
   await see(dialog, "muster up -c studio --saved");
   await press(dialog, "Apply");
   await finish(dialog);
+  // On a busy machine, peers may suspect each other at the moment when the page asks for the drift.
+  for (let tries = 0; tries < 30; tries++) {
+    await see(page, /No drift on 5 nodes|Peers say/);
+    if ((await page.getByText("Peers say").count()) === 0) break;
+    await page.waitForTimeout(2000);
+    await press(page, "Check again");
+  }
   await see(page, "No drift on 5 nodes");
 
   write("studio.yaml", FILE);
