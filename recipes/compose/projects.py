@@ -35,7 +35,7 @@ def confine(port: Json | str | int, listed: list[int]) -> str:
         port = found.groupdict()
     address, published = port.get("host_ip") or "", str(port.get("published") or "")
     if published not in map(str, listed) and not (address and ipaddress.ip_address(address).is_loopback):
-        print(f"port {published or port['target']} listens only on 127.0.0.1, since the variable `ports` does not list it")
+        print(f"port {published or port['target']} listens only on 127.0.0.1, since `ports` does not list it")
         address = "127.0.0.1"
     place = "" if not address else f"[{address}]:" if ":" in address else f"{address}:"
     return f"{place}{published}:{port['target']}/{port.get('protocol') or 'tcp'}"

@@ -21,7 +21,7 @@ from engine import PROJECT, STARTED, Json, act, containers, inspect, run, settin
 
 RSYNC = ["rsync", "-aHAXS", "--numeric-ids", "--delete", "--modify-window=-1"]
 FILES_HAVE_VANISHED = 24
-OF_SERVERS_OR_MEMORY = ("nfs", "cifs", "smb", "ceph", "glusterfs", "lustre", "fuse", "tmpfs")
+ELSEWHERE = ("nfs", "cifs", "smb", "ceph", "glusterfs", "lustre", "fuse", "tmpfs")
 MOUNTS = Path("/run/muster-compose/mounts")
 
 
@@ -32,7 +32,7 @@ def volumes_of(project: str) -> list[Json]:
         names.update(mount["Name"] for mount in container["Mounts"] if mount["Type"] == "volume")
     named = inspect("volume", sorted(name for name in names if not re.fullmatch("[0-9a-f]{64}", name)))
     local = (volume for volume in named if volume["Driver"] == "local")
-    return [volume for volume in local if not (volume["Options"] or {}).get("type", "").startswith(OF_SERVERS_OR_MEMORY)]
+    return [volume for volume in local if not (volume["Options"] or {}).get("type", "").startswith(ELSEWHERE)]
 
 
 def content_of(volume: Json) -> str:

@@ -76,7 +76,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .get("/logs", logs);
     super::steps::data::routes::add(parts, &applier);
     super::request::unmanaged::add(parts, &applier);
-    super::steps::kinds::software::package_route::add(parts, &applier.shared.machine.package_route);
+    super::steps::kinds::software::package_route::routes::add(parts, &applier.shared.machine.package_route);
     Ok(applier)
 }
 

@@ -18,7 +18,7 @@ use super::directory::rows::Rows;
 use super::directory::{Answers, Directory, FileCache};
 use super::error::StepError;
 use super::grants::terms::Terms;
-use super::kinds::software::package_route::PackageRoute;
+use super::kinds::software::package_route::offers::PackageRoute;
 use crate::apply::journal::StepDetails;
 use crate::apply::limit::Limit;
 use crate::apply::subprocess::StepLog;

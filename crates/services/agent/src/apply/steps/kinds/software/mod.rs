@@ -75,7 +75,7 @@ async fn download(context: &mut Context<'_>, url: &str, options: &[&str]) -> Res
     let file = folder.path().join("file");
     let mut curl = subprocess::command(&program, &["--fail", "--silent", "--show-error", "--location", "--retry", "3"]);
     curl.arg("--config").arg(&settings).arg("--output").arg(&file).args(options);
-    let proxy = package_route::Proxy::start(context.machine).await?;
+    let proxy = package_route::proxy::Proxy::start(context.machine).await?;
     match subprocess::fill(context, proxy.serving(curl), folder.path()).await? {
         0 => Ok(files::read(&file)?.unwrap_or_default()),
         code => Err(StepError::Exit { program: "curl".to_owned(), code }),

@@ -19,7 +19,7 @@ use muster_stdx::{OnError, Supervisor};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::DropGuard;
 
-use super::PackageRoute;
+use super::offers::PackageRoute;
 use crate::apply::steps::{Machine, StepError};
 
 /// Has no effect unless the node has a route. Dropping it ends the proxy with all its connections.
@@ -37,7 +37,7 @@ type Upstream = tokio::sync::Mutex<Option<(Server, Connection)>>;
 
 impl Proxy {
     pub(in crate::apply) async fn start(machine: &Machine) -> Result<Self, StepError> {
-        if machine.package_route.open_offers().is_empty() {
+        if !machine.package_route.is_open() {
             return Ok(Self(None));
         }
         let failed = |source| StepError::Program { program: "the proxy for package servers".to_owned(), source };

@@ -36,18 +36,19 @@ pub(in crate::apply) fn needed(machine: &Machine, steps: &[Step], running: &[&St
         }
     }
     if !needed.is_empty() {
-        needed.extend(machine.package_route.missed.lock().iter().cloned());
+        needed.extend(machine.package_route.missed());
     }
     needed
 }
 
 pub(in crate::apply) async fn unreachable(servers: BTreeSet<Server>) -> Vec<String> {
-    let attempt = async |server: Server| {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, resolve_and_connect(server.host.clone(), server.port));
-        (!matches!(connected.await, Ok(Ok(_)))).then(|| server.to_string())
-    };
-    let results = futures_util::future::join_all(servers.into_iter().take(SERVERS_MAX).map(attempt)).await;
+    let results = futures_util::future::join_all(servers.into_iter().take(SERVERS_MAX).map(name_if_unreachable)).await;
     results.into_iter().flatten().collect()
+}
+
+async fn name_if_unreachable(server: Server) -> Option<String> {
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, resolve_and_connect(server.host.clone(), server.port)).await;
+    (!matches!(connected, Ok(Ok(_)))).then(|| server.to_string())
 }
 
 fn installs(machine: &Machine, step: &Step) -> bool {

@@ -27,7 +27,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::unistd::{AccessFlags, access};
 use tokio::time::Instant;
 
-use super::package_route::Proxy;
+use super::package_route::proxy::Proxy;
 use crate::apply::journal::StepDetails;
 use crate::apply::shell::SHELL;
 use crate::apply::steps::StepError;

@@ -13,7 +13,7 @@ use environment::{Distribution, distributions, skeleton};
 use muster_cloudinit::Pip;
 
 use super::installed::{Content, Installed, Name, Stage, sha256_of};
-use super::package_route::Proxy;
+use super::package_route::proxy::Proxy;
 use super::{blocking, take_over};
 use crate::apply::journal::StepDetails;
 use crate::apply::steps::files::resolve;
