@@ -28,7 +28,7 @@ fn values_keep_their_types_and_texts_stay_texts() {
     assert_eq!(rendered("a: \"{{ vars.port }}{{ vars.port }}\"\n"), "a: \"80808080\"\n");
     assert_eq!(rendered("a: port {{ vars.list }}\n"), "a: port [1, 'two']\n");
     assert_eq!(rendered("a: |\n  {{ vars.port }}\n"), "a: |\n  8080\n");
-    assert_eq!(rendered("a: x{{ vars.none }}\n"), "a: xNone\n");
+    assert_eq!(rendered("a: x{{ vars.none }}\n"), "a: x\n");
     assert_eq!(rendered("a: \"{{ 'null' }}\"\nb: \"{{ '' }}\"\n"), "a: \"null\"\nb: \"\"\n");
 }
 

@@ -197,9 +197,11 @@ fn slurm_swarm_and_nfs_keep_working_when_the_baseline_is_added() {
 fn required_variables(recipe: &str) -> &'static str {
     match recipe {
         "apptainer" => "folder: /opt/apptainer",
+        "compose" => "projects: [/srv/shop]",
         "galaxy" => "galaxy/containers: true, proxy/routes: [{ host: lab.example, group: editor, port: 8080 }]",
         "kubernetes" => "folder: /opt/kubernetes",
         "monitoring" => "monitoring/webhooks: ['http://127.0.0.1:8065/']",
+        "postgresql" => "databases: [{ name: shop, from: [client] }]",
         "proxy" => "proxy/routes: [{ host: shop.example, group: backend, port: 8000 }]",
         "slurm" => "production: true, shared: [{ path: /srv/shared }], state_folder: /srv/shared/slurm",
         _ => "",
