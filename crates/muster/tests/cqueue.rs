@@ -146,6 +146,7 @@ fn the_tutorial_works_with_the_queue_that_is_built_in() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_tutorial_works_with_rabbitmq_and_redis_under_tls() {
     let certificate = Certificate::new();
     let (docker, rabbit, redis) =

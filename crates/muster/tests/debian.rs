@@ -33,6 +33,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn packages_are_brought_to_nodes_that_run_and_cannot_fetch_them() {
     require_nodes();
     if !Path::new("/dev/fuse").exists() {

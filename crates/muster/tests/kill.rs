@@ -192,6 +192,7 @@ fn kill_down_anywhere_and_down_continues() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn kill_scale_anywhere_and_scale_continues() {
     require_nodes();
     let sandbox = cluster();

@@ -185,6 +185,7 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn peer_reports_are_shown_and_members_reconnect() {
     require_nodes();
     let sandbox = new_sandbox();

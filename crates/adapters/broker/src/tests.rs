@@ -82,6 +82,7 @@ const IN_TROUBLE: [&str; 3] =
     ["{disk_free_limit, 9000000000000000}", "{consumer_timeout, 1000}", "{channel_tick_interval, 200}"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak long"]
 async fn tasks_survive_their_workers_and_both_servers() {
     let (rabbit, redis) = (Server::rabbitmq(None), Server::redis(None));
     let mut place = Fixture { rabbit, redis };

@@ -9,6 +9,7 @@ use std::process::{Output, Stdio};
 use muster_testkit::{PATIENCE, Sandbox, program, require_nodes, wait_for};
 
 #[test]
+#[ignore = "soak long"]
 fn commands_get_what_they_are_given_and_nodes_are_accounted_for() {
     require_nodes();
     let sandbox = Sandbox::new(program!());

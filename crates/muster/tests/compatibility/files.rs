@@ -29,6 +29,7 @@ fn examples_are_valid_with_each_of_their_profiles() {
 
 /// They stand for the recipes that users have written or copied.
 #[test]
+#[ignore = "soak long"]
 fn released_recipes_are_valid_next_to_a_cluster_file() {
     let sandbox = new_sandbox();
     release::export("recipes", &sandbox.work().join("recipes"));
@@ -42,6 +43,7 @@ fn released_recipes_are_valid_next_to_a_cluster_file() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn clusters_for_released_recipes_are_valid_with_the_built_in_ones() {
     let sandbox = new_sandbox();
     for name in recipe_names() {

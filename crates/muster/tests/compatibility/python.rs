@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::{new_sandbox, release};
 
 #[test]
+#[ignore = "soak long"]
 fn the_released_package_passes_its_own_tests() {
     require_nodes();
     let sandbox = with_package();

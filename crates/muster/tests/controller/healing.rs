@@ -146,6 +146,7 @@ groups:
 ";
 
 #[test]
+#[ignore = "soak long"]
 fn only_a_disposable_machine_loses_its_disk_when_a_reboot_does_not_help() {
     require_nodes();
     let sandbox = new_sandbox();

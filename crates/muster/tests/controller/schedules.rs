@@ -107,6 +107,7 @@ fn the_interface_of_cqueue_repeats_failed_tasks_on_request() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn schedules_without_a_worker_or_without_a_day_get_warnings() {
     require_nodes();
     let sandbox = new_sandbox();

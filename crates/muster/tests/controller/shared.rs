@@ -47,6 +47,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_running_cluster_moves_to_a_database_that_sees_no_secret_and_back() {
     require_nodes();
     let (postgres, sandbox) = (Postgres::start(), new_sandbox());
@@ -249,6 +250,7 @@ fn a_task_continues_when_a_standby_takes_over_from_a_frozen_controller() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn after_a_restore_of_the_database_nothing_is_removed_until_the_owner_confirms() {
     require_nodes();
     let mut postgres = Postgres::start();

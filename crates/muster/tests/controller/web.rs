@@ -34,6 +34,7 @@ fn run(script: &str, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn operators_manage_a_cluster_in_the_browser() {
     run("test/journey.js", &[]);
 }
@@ -45,6 +46,7 @@ fn only_operators_use_a_desktop_and_read_journals_in_the_browser() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_busy_page_of_500_nodes_does_not_grow() {
     run("test/busy.js", &[count("0", "12")]);
 }
@@ -55,6 +57,7 @@ fn operators_find_failed_services_and_volumes_in_the_browser() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_manual_builds_without_a_broken_link_and_can_be_searched() {
     let (python, site) = (Path::new(ROOT).join("target/tools/mkdocs/bin/python"), tempfile::tempdir().unwrap());
     if !python.exists() {

@@ -123,6 +123,7 @@ fn settings_of_s3_reach_a_server_that_allows_only_uploads() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn objects_keep_their_metadata_and_their_names() {
     let script = r#"
         s3 lab/set -X PUT -d ''; s3 lab/set/a//b -X PUT -d double; s3 lab/set/end/ -X PUT -d slash
@@ -142,6 +143,7 @@ fn objects_keep_their_metadata_and_their_names() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn damage_to_a_large_object_is_noticed_also_after_a_kill() {
     let (lab, server) = (Lab::new(), StorageServer::swift());
     lab.write("large", 1, LARGE);
@@ -166,6 +168,7 @@ fn damage_to_a_large_object_is_noticed_also_after_a_kill() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_upload_whose_parts_disappear_as_it_completes_is_repeated() {
     let (lab, server) = (Lab::new(), StorageServer::swift());
     lab.write("large", 1, LARGE);

@@ -6,6 +6,7 @@ use muster_testkit::{Network, require_networks};
 use crate::Lab;
 
 #[test]
+#[ignore = "soak long"]
 fn the_requests_of_the_tutorial_and_the_specification_get_their_answers() {
     require_networks();
     let network = Network::new();

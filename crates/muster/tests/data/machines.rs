@@ -58,6 +58,7 @@ fn a_host_whose_shell_prints_a_greeting() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_host_without_sftp() {
     on_host(NO_SFTP);
 }

@@ -176,6 +176,7 @@ fn with_faulty_server() -> Lab {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn between_file_systems() {
     let scripts =
         ["copy file://$W/source $W/target", "copy $W/source sftp://h$W/target", "copy sftp://h$W/source $W/target"];
@@ -183,6 +184,7 @@ fn between_file_systems() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn to_and_from_hosts() {
     let scripts = ["copy --hosts $W/source h:$W/target", "copy --hosts h:$W/source $W/target"];
     explore(&with_faulty_server(), Route::Machines, 20, &scripts);

@@ -93,6 +93,7 @@ fn a_file_that_changes_during_the_copy_arrives_in_its_new_version() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn files_go_from_a_url_to_nodes_and_back() {
     let (lab, server) = (cluster(2), StorageServer::s3());
     let url = server.s3_url("lab");

@@ -119,6 +119,7 @@ fn sweep(driver: &str) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn every_result_is_right_after_one_rerun_by_commands() {
     sweep(BY_COMMANDS);
 }

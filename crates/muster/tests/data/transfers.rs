@@ -13,6 +13,7 @@ fn prepare() -> (Lab, StorageServer) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
     let (lab, server) = prepare();
     for (name, is_resumed) in [("lab/resumed", true), ("lab/cancelled", false)] {
@@ -36,6 +37,7 @@ fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_transfer_in_the_background_survives_its_process_and_its_server() {
     let (lab, mut server) = prepare();
     let submit = |name: &str| {
@@ -61,6 +63,7 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once() {
     let (lab, server) = prepare();
     lab.json(&format!("copy --background --bwlimit 3M large {}", server.s3_url("lab/")));

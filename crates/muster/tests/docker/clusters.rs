@@ -48,6 +48,7 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_stopped_cluster_starts_with_its_data_after_its_network_was_pruned() {
     let bench = bench(Kind::Docker);
     let sandbox = bench.sandbox();
@@ -65,6 +66,7 @@ fn a_stopped_cluster_starts_with_its_data_after_its_network_was_pruned() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_kill_for_lack_of_memory_is_reported_whether_or_not_something_fails() {
     let bench = bench(Kind::Docker);
     let sandbox = bench.sandbox();
@@ -131,6 +133,7 @@ ENTRYPOINT [\"sh\"]
 ";
 
 #[test]
+#[ignore = "soak long"]
 fn node_definitions_of_occopus_with_containers_work_as_they_stand() {
     let bench = bench(Kind::Docker);
     let sandbox = Sandbox::new(&bench.program);
@@ -148,6 +151,7 @@ fn node_definitions_of_occopus_with_containers_work_as_they_stand() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_backup_is_restored_under_another_path() {
     let bench = bench(Kind::Docker);
     let sandbox = bench.sandbox();
@@ -157,6 +161,7 @@ fn a_backup_is_restored_under_another_path() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_scope_that_an_older_backup_lacks_is_read_from_the_containers() {
     let bench = bench(Kind::Docker);
     let sandbox = bench.sandbox();

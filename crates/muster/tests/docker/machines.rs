@@ -49,6 +49,7 @@ impl OneMachine {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak long"]
 async fn limits_hold_and_the_program_cannot_be_changed() {
     for kind in [Kind::Docker, Kind::Podman] {
         let bench = bench(kind);
@@ -137,6 +138,7 @@ async fn debian() -> PathBuf {
 
 /// The same machine is reached through the engine from outside, and over its bridge from where that is.
 #[test]
+#[ignore = "soak long"]
 fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
     for kind in [Kind::Docker, Kind::Podman] {
         let bench = Arc::new(bench(kind));

@@ -37,6 +37,7 @@ fn refuses(command: Command, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_engine_of_a_context_with_tls_pulls_with_the_password_of_a_helper() {
     let certificate = Certificate::new();
     let bench = Bench::new(Server::docker_with_tls(Some(&certificate)));
@@ -77,6 +78,7 @@ fn an_engine_of_a_context_with_tls_pulls_with_the_password_of_a_helper() {
 
 /// A script takes the place of `ssh`, and runs the remote command with Docker's real client.
 #[test]
+#[ignore = "soak long"]
 fn an_engine_is_used_through_ssh() {
     let bench = bench(Kind::Docker);
     let sandbox = new_sandbox(&bench, &format!("ssh://ana@lab{}", bench.server.socket().display()));

@@ -16,6 +16,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_security_group_admits_a_hub_only_while_there_is_one() {
     let user = User::with_image();
     user.file("vpn: { hub: gate }\ngroups:\n  gate:\n  inner:\n    ec2: { public_ip: false }");
@@ -27,6 +28,7 @@ fn the_security_group_admits_a_hub_only_while_there_is_one() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
     const PASSWORD: &str = "a-password-of-the-cluster";
     let user = User::new();
@@ -174,6 +176,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_stops_by_itself() 
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_built_image_has_the_agent_which_came_through_the_bucket() {
     let user = User::new();
     user.file("ec2: { bucket: programs }\ngroups: { web: { count: 2 } }");
@@ -220,6 +223,7 @@ fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_state_has_the_host_keys_for_computers_that_have_never_logged_in() {
     let user = User::with_image();
     user.file("groups: { head: , inner: { ec2: { public_ip: false } } }");

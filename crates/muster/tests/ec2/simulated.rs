@@ -146,6 +146,7 @@ fn request(number: usize) -> MachineRequest {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn crashes_and_faults_leave_no_duplicate_and_no_leftover() {
     let test = async |seed| muster_cloud_sim::run(seed, &Simulated::new(seed)).await;
     figure("crash-seeds", for_seeds(count(57, 1000), test));

@@ -17,6 +17,7 @@ fn script(user: &User, line: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_readme_of_sirikata_cluster_works() {
     let user = User::with_image();
     let (sandbox, run) = (&user.sandbox, |line: &str| script(&user, line).success());

@@ -228,6 +228,7 @@ fn the_notes_of_an_upgrade_are_listed_until_its_first_up() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn each_use_converts_a_database_unless_an_old_standby_runs() {
     let lab = running_cluster(Some(Postgres::start()));
     let postgres = lab.postgres.as_ref().unwrap();

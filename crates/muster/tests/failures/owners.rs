@@ -125,6 +125,7 @@ fn nodes_whose_folder_was_removed_by_hand_are_found_and_ended() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_process_that_was_stopped_past_its_lease_changes_nothing_when_it_continues() {
     require_nodes();
     let sandbox = cluster();

@@ -76,6 +76,7 @@ fn brings_up_clusters(program: &Path) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_installed_program_brings_up_clusters() {
     require_nodes();
     let folder = TempDir::new().unwrap();

@@ -53,6 +53,7 @@ fn assert_prints(output: &Output, text: &str) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn up_asks_and_restarts_one_node_after_the_other() {
     require_nodes();
     let folder = tempfile::tempdir().unwrap();
@@ -78,6 +79,7 @@ fn up_asks_and_restarts_one_node_after_the_other() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_node_that_an_older_controller_starts_with_the_new_agent_keeps_its_machine() {
     require_nodes();
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -121,6 +123,7 @@ fn a_supervisor_with_another_program_is_replaced_with_all_its_nodes() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_node_whose_new_agent_fails_runs_its_former_one() {
     require_nodes();
     let folder = tempfile::tempdir().unwrap();
@@ -163,6 +166,7 @@ fn a_stopped_node_whose_new_agent_fails_is_not_replaced() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_node_that_a_stopped_rollout_has_added_is_upgraded_and_a_killed_upgrade_is_completed() {
     require_nodes();
     let folder = tempfile::tempdir().unwrap();

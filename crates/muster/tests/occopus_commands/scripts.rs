@@ -71,6 +71,7 @@ fn the_commands_do_what_the_tutorials_ask_of_them() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_rest_service_does_what_its_manual_says_and_micado_asks() {
     run("rest.py");
 }

@@ -44,6 +44,7 @@ fn what_is_no_cluster_file_at_all_is_reported_by_its_name() {
 
 /// A real validator accepts all valid files. It finds those mistakes in invalid ones that a schema can express.
 #[test]
+#[ignore = "soak long"]
 fn the_schema_takes_what_is_right_and_catches_much_of_what_is_wrong() {
     const MODEL: &str = "import json, sys\nimport jsonschema, yaml\nschema, files = json.load(sys.stdin)\n\
                              jsonschema.Draft7Validator.check_schema(schema)\nvalidator = jsonschema.Draft7Validator(schema)\n\

@@ -23,6 +23,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn encrypted_settings_are_read_by_ansible_or_refused_by_name() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &["ansible-core==2.19.15"]);
     let sandbox = Sandbox::new(program!());

@@ -47,6 +47,7 @@ fn a_recipe_is_copied_from_the_commit_or_archive_that_its_hash_names() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_new_recipe_passes_its_test_and_a_broken_one_says_why_not() {
     require_nodes();
     let sandbox = new_sandbox().with_images();

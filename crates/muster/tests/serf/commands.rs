@@ -150,6 +150,7 @@ const MISTAKES: &[&[&str]] = &[
 ];
 
 #[test]
+#[ignore = "soak long"]
 fn both_say_the_same_to_the_same_agent() {
     require_serf();
     for programs in [[Program::Real; 3], [Program::Ours, Program::Real, Program::Ours]] {
@@ -184,6 +185,7 @@ fn answer(output: &Output, agents: &[Agent]) -> (i32, Vec<String>) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn both_kinds_of_agents_answer_the_same() {
     require_serf();
     let (theirs, ours) = (cluster_of([Program::Real; 3]), cluster_of([Program::Ours; 3]));

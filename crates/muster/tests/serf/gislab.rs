@@ -84,6 +84,7 @@ fn machines_follow_the_events_of_gis_lab() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_commands_of_the_guide_work() {
     require_nodes();
     let sandbox = Sandbox::new(program!()).with_images();

@@ -38,6 +38,7 @@ fn knows(agent: &mut Running, members: usize) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn no_running_agent_is_declared_failed() {
     require_networks();
     let (size, loops, pauses) = count((30, 2, 2), (100, 8, 30));

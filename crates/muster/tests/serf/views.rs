@@ -57,6 +57,7 @@ fn lines_run_on(program: Program) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_client_of_python_sees_the_same_members() {
     for program in [Program::Real, Program::Ours] {
         python_sees_members_of(program);

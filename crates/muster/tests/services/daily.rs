@@ -37,6 +37,7 @@ fn an_http_check_restarts_a_service_except_in_maintenance() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn copies_follow_the_nodes_and_a_late_failure_of_an_update_reaches_only_one() {
     let lab = Lab::new();
     let describe = |command: &str| {

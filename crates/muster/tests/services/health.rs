@@ -30,6 +30,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_service_that_runs_nowhere_shows_everywhere_and_a_stop_is_no_outage() {
     let lab = Lab::new();
     lab.describe("count: 3", WIKI);

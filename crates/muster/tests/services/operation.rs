@@ -93,6 +93,7 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
     let mut lab = Lab::new();
     let sections = "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }";

@@ -53,6 +53,7 @@ fn an_address_is_reserved_and_leaves_a_dead_link_and_a_full_disk_blocks_no_drain
 }
 
 #[test]
+#[ignore = "soak long"]
 fn with_power_fencing_a_service_moves_only_when_its_node_is_off() {
     let lab = Lab::new();
     lab.describe("count: 3", "services: { san: { command: [perl, /shared/app, san, '0'], fencing: power } }");

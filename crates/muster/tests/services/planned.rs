@@ -16,6 +16,7 @@ fn expect_move(lab: &Lab, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_group_stops_in_reverse_order_and_moves_once_in_a_rolling_reboot() {
     let lab = Lab::new();
     lab.describe("count: 3", STACK);
@@ -88,6 +89,7 @@ fn a_preview_of_down_stops_nothing_and_an_expiry_stops_services_in_order() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_service_moves_once_while_all_its_nodes_are_replaced_even_after_a_failed_attempt() {
     let lab = Lab::new();
     let describe = |command: &str| {

@@ -36,6 +36,7 @@ fn age(lab: &Lab, days: i64) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn without_a_controller_any_command_renews_certificates() {
     let mut lab = cluster();
     for days in [25, 31, 400] {

@@ -10,6 +10,7 @@ use crate::Lab;
 use crate::partial::RESOURCE;
 
 #[test]
+#[ignore = "soak long"]
 fn a_reboot_by_systemd_waits_for_a_stop_that_takes_longer_than_the_lease() {
     require_nodes();
     let lab = Lab::of(Sandbox::new(program!()).with_images());

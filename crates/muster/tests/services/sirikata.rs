@@ -5,6 +5,7 @@ use std::os::unix::process::CommandExt as _;
 use muster_testkit::{Running, Sandbox, SshHosts, assert_says, program, stripped};
 
 #[test]
+#[ignore = "soak long"]
 fn an_adhoc_cluster_runs_services() {
     let program = stripped(program!(), env!("CARGO_TARGET_TMPDIR"));
     let hosts = SshHosts::with_program(3, &program);

@@ -120,6 +120,7 @@ fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() 
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_parts_of_a_unit_stop_with_it_and_cannot_start_on_a_standby_node() {
     require_nodes();
     let lab = Lab::of(Sandbox::new(program!()).with_images());
@@ -152,6 +153,7 @@ esac
 exec /usr/bin/systemctl "$@""#;
 
 #[test]
+#[ignore = "soak long"]
 fn a_unit_can_start_again_if_its_service_is_removed_during_a_probe() {
     require_nodes();
     let lab = Lab::of(Sandbox::new(program!()).with_images());
@@ -191,6 +193,7 @@ fn copies_are_reached_through_haproxy_and_dns_as_the_guide_says() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_unit_has_not_stopped_while_processes_are_left_or_after_its_stop_command_has_failed() {
     require_nodes();
     let lab = Lab::of(Sandbox::new(program!()).with_images());
@@ -214,6 +217,7 @@ fn a_unit_has_not_stopped_while_processes_are_left_or_after_its_stop_command_has
 }
 
 #[test]
+#[ignore = "soak long"]
 fn units_that_only_the_service_needs_stop_with_it_and_shared_ones_keep_running() {
     require_nodes();
     let lab = Lab::of(Sandbox::new(program!()).with_images());

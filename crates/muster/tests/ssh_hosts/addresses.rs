@@ -28,6 +28,7 @@ fn wait_members(lab: &Lab, address: &str) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_file_chooses_the_network_of_the_cluster_and_names_others() {
     let lab = lab();
     let describe = |network: &str, storage: &str| {
@@ -157,6 +158,7 @@ fn a_host_moves_to_another_group_and_back_as_the_same_node() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn hosts_change_groups_as_new_nodes_in_one_run() {
     let lab = Lab::new(3);
     let recipe = "name: cache\ndescription: a cache\ndata: { copy: { kind: disposable, paths: [/srv/copy] } }\n\

@@ -104,6 +104,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ssh-audit-1", &["ssh-audit"]);
     let site = Site::new();

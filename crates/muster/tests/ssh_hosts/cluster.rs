@@ -55,6 +55,7 @@ fn hosts_become_nodes_and_are_left_as_they_were() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn hosts_behind_a_jump_host_become_nodes() {
     let hosts = SshHosts::new(0, 2);
     let _inside = hosts.enter();
@@ -79,6 +80,7 @@ fn hosts_behind_a_jump_host_become_nodes() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn commands_take_the_names_of_hosts_and_groups() {
     let lab = Lab::new(3);
     let config = fs_err::read_to_string(lab.hosts.config()).unwrap();
@@ -121,6 +123,7 @@ fn commands_take_the_names_of_hosts_and_groups() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_first_file_has_the_roles_and_users_of_the_hosts() {
     let mut lab = Lab::new(3);
     lab.sandbox.set_variable("MUSTER_SSH_CONFIG", lab.hosts.config().display().to_string());
@@ -163,6 +166,7 @@ fn a_first_file_has_the_roles_and_users_of_the_hosts() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn only_new_nodes_are_named_after_their_hosts() {
     let lab = Lab::new(3);
     let apply = |top: &str, hosts: &str| {
@@ -186,6 +190,7 @@ fn only_new_nodes_are_named_after_their_hosts() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
     const WARNING: &str = "no backup covers group/pages";
     const PORT: &str = "@web port 9400";
@@ -220,6 +225,7 @@ fn the_output_speaks_of_hosts_and_users_and_repeats_no_known_warning() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_new_host_does_not_become_the_first_node_by_its_name() {
     let lab = Lab::new(3);
     let first_after = |hosts: &str| {
@@ -238,6 +244,7 @@ fn a_new_host_does_not_become_the_first_node_by_its_name() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
     let lab = Lab::new(3);
     lab.describe("hosts: [a1, { address: a2, node: web-2 }]");
@@ -261,6 +268,7 @@ fn the_name_of_a_host_means_the_node_that_is_on_it_now() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn services_take_the_names_of_hosts() {
     let lab = Lab::new(5);
     lab.describe("hosts: [a3, a1, a2, a4, a5]");

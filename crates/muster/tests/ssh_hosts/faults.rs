@@ -5,6 +5,7 @@ use muster_testkit::wait_for;
 use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
+#[ignore = "soak long"]
 fn hosts_with_faults_are_named_and_the_others_become_ready() {
     let lab = Lab::new(12);
     let _undo = lab.change_host_key(3);
@@ -42,6 +43,7 @@ fn hosts_with_faults_are_named_and_the_others_become_ready() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn changes_of_hosts_are_reported_as_what_they_are() {
     let lab = Lab::new(4);
     lab.describe("hosts: ['a[1-4]']");

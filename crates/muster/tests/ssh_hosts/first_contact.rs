@@ -16,6 +16,7 @@ fn with_passwords(count: u8) -> Lab {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_password_is_asked_once_and_a_key_is_installed() {
     let lab = with_passwords(2);
     lab.describe("hosts: ['asked@a[1-2]']");

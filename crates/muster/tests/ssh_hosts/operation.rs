@@ -76,6 +76,7 @@ fn adding_a_host_needs_no_login_to_the_others() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_host_with_only_busybox_gets_files_users_and_commands() {
     let lab = Lab::on(SshHosts::new(1, 0));
     let script = "echo old >/etc/motd; rm -f /usr/sbin/useradd /usr/sbin/groupadd /usr/bin/openssl /usr/bin/apt-get \
@@ -93,6 +94,7 @@ fn a_host_with_only_busybox_gets_files_users_and_commands() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_host_has_one_worker_after_a_restart_of_its_agent_and_none_after_down() {
     let hosts = SshHosts::with_program(1, &crate::program());
     let _inside = hosts.enter();

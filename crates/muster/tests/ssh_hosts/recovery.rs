@@ -66,6 +66,7 @@ fn hosts_that_a_backup_lacks_are_found_and_the_old_copy_cannot_remove_them() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
     let lab = lab_with_recipe(3, "password={{ secrets.password }} machine={{ node.machine }}\n");
     lab.describe("hosts: [a3, a1, a2], recipe: ledger");
@@ -158,6 +159,7 @@ fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
     let lab = lab_with_recipe(2, "{{ secrets.password }}\n");
     lab.describe("hosts: [a1]");
@@ -181,6 +183,7 @@ fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_shared_state_does_not_forget_a_host_whose_name_leads_to_another_one() {
     let lab = Lab::new(2);
     let postgres = Postgres::start();
@@ -218,6 +221,7 @@ fn a_shared_state_does_not_forget_a_host_whose_name_leads_to_another_one() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn another_machine_of_a_shared_state_manages_hosts_unless_one_has_a_local_address() {
     let lab = Lab::new(1);
     let postgres = Postgres::start();

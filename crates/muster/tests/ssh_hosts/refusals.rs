@@ -75,6 +75,7 @@ fn a_node_of_another_provider_is_left_to_it() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn recipes_follow_the_system_of_a_host() {
     let lab = Lab::on(SshHosts::new(1, 0));
     lab.hosts.run("a1", "rm /etc/os-release; printf 'ID=rocky\nVERSION_ID=\"9.4\"\n' >/etc/os-release");
@@ -87,6 +88,7 @@ fn recipes_follow_the_system_of_a_host() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_volume_that_its_node_refuses_stops_up_and_is_named_by_plan_and_drift() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1]");

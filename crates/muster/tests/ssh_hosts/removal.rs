@@ -75,6 +75,7 @@ fn data_below_mounts_and_originals_on_a_full_disk_are_not_lost() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn shared_files_and_keys_stay_until_the_last_group_gives_them_up() {
     const WANTS: &str = "files: { /nfs/own/conf: ours }, cloud_init: { users: [{ name: remote, ssh_authorized_keys: [ssh-rsa B team] }] }";
     let lab = Lab::new(2);

@@ -5,6 +5,7 @@ use muster_testkit::{count, wait_for};
 use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
+#[ignore = "soak long"]
 fn a_spare_takes_the_place_of_a_host_that_is_offline() {
     let lab = Lab::new(4);
     let group = "hosts: ['a[1-4]'], spares: 1, files: { /etc/node: '{{ node.name }}' }";

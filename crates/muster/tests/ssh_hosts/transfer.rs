@@ -5,6 +5,7 @@ use muster_testkit::{SshHosts, wait_for};
 use crate::lab::{GO_OFFLINE, Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
+#[ignore = "soak long"]
 fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
     let lab = Lab::on(SshHosts::new(4, 0));
     let names = ["a1", "a2", "a3", "a4"];
@@ -25,6 +26,7 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
     let lab = Lab::on(SshHosts::new(3, 0));
     for host in ["a1", "a2"] {
@@ -54,6 +56,7 @@ fn a_slow_upload_begins_again_with_compression() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_plan_runs_the_program_in_spite_of_noexec_and_leaves_nothing() {
     const COPIES: &str =
         "ls -A /usr/local/lib | grep muster; ls -l /proc/[0-9]*/fd 2>/dev/null | grep '[.]muster[.]'; true";

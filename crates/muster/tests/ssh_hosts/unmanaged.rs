@@ -106,6 +106,7 @@ pub(crate) fn assert_found(lab: &Lab, changes: &[(&str, &str, &str)]) -> Vec<Str
 }
 
 #[test]
+#[ignore = "soak long"]
 fn changes_by_hand_are_found_and_a_separate_installation_is_not() {
     let lab = separately_installed_hosts();
     for (host, people) in HOSTS.into_iter().zip(["anna ben", "anna ben", "ben anna"]) {

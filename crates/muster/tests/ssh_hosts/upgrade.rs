@@ -92,6 +92,7 @@ fn one_up_upgrades_the_agents_applies_an_edit_and_restarts_nothing_else() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_failed_upgrade_restores_the_agent_stops_the_run_and_names_the_remaining_access() {
     let older = Older::create(2, &format!("hosts: [a1, a2], on_failure: replace, {BOB}"));
     let lab = &older.lab;
@@ -162,6 +163,7 @@ fn a_controller_does_not_upgrade_a_host_that_a_limit_has_left_out() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_copy_of_the_former_agent_that_does_not_fit_is_removed() {
     const FOLDER: &str = "/var/lib/muster/upgrade";
     let older = Older::create(1, "hosts: [a1]");
@@ -179,6 +181,7 @@ fn a_copy_of_the_former_agent_that_does_not_fit_is_removed() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_stopped_agent_is_kept_for_the_case_that_the_new_one_fails() {
     let older = Older::create(1, "hosts: [a1], on_failure: replace");
     older.lab.hosts.run("a1", &format!("systemctl stop muster-agent; {CRASH_NEW_AGENTS}"));
@@ -188,6 +191,7 @@ fn a_stopped_agent_is_kept_for_the_case_that_the_new_one_fails() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_host_of_a_controller_keeps_the_new_program_beside_its_former_agent() {
     let older = Older::create(1, "hosts: [a1]");
     let lab = &older.lab;
@@ -201,6 +205,7 @@ fn the_host_of_a_controller_keeps_the_new_program_beside_its_former_agent() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn down_works_before_the_upgrade() {
     let older = Older::create(1, "hosts: [a1], files: { /etc/new: x }");
     older.lab.muster("down --yes").success();
@@ -208,6 +213,7 @@ fn down_works_before_the_upgrade() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_service_keeps_running_through_the_upgrade() {
     let folder = tempfile::tempdir().unwrap();
     let program = install_older(&crate::program(), folder.path());

@@ -76,6 +76,7 @@ fn the_first_plan_names_what_the_host_lacks_and_what_it_loses() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     let lab = Lab::new(1);
     let refused = |config: &str, planned: &str, error: &str| {

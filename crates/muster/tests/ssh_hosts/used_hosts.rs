@@ -37,6 +37,7 @@ fn services_answer_and_updates_arrive() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_power_cut_loses_what_was_not_flushed_but_not_the_node() {
     let lab = Lab::used(1);
     let host = lab.hosts.host("a1");

@@ -19,6 +19,7 @@ scenarios! {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn running_nodes_move_into_a_vpn_and_out_of_it() {
     require_nodes();
     let sandbox = Sandbox::new(program!());

@@ -23,6 +23,7 @@ fn tokens_and_profiles_expire() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_restored_state_learns_what_was_revoked_and_retired() {
     run("restore", &["hub1"]);
 }

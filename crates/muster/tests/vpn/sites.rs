@@ -14,6 +14,7 @@ const GROUPS: &str = "groups:
     files: { /srv/address: '{{ node.address }}' }";
 
 #[test]
+#[ignore = "soak long"]
 fn sites_behind_nat_work_together_and_nothing_remains() {
     let lab = Lab::new(&HOSTS);
     let before = HOSTS.map(|host| lab.sites.run(host, STATE));

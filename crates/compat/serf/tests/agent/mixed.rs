@@ -80,6 +80,7 @@ async fn queries_by_filter(one: &mut Peer, two: &mut Peer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak long"]
 async fn a_day_in_plain() {
     require_serf();
     let [a, b, c] = PAIRS.map(|pair| a_day(pair, None));
@@ -87,6 +88,7 @@ async fn a_day_in_plain() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak long"]
 async fn a_day_with_a_key() {
     require_serf();
     let [a, b, c] = PAIRS.map(|pair| a_day(pair, Some(KEY)));
@@ -95,6 +97,7 @@ async fn a_day_with_a_key() {
 
 /// Four agents of each kind: all know each other, receive all events, and notice the same failures.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak long"]
 async fn eight_of_both_kinds() {
     require_serf();
     let mut peers = Vec::new();

@@ -19,6 +19,7 @@ client.close()
 "#;
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn serfclient_takes_our_agent_for_a_real_one() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "serfclient-1", &["serfclient==1.2.0"]);
     let mut peer = Peer::start(Ours, "one", json!({"rpc_auth": "secret", "tags": {"role": "web"}})).await;

@@ -85,6 +85,7 @@ fn as_json(host: &Host) -> Value {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn ansible_reads_the_same_hosts() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &LIBRARIES);
     for case in &CASES {

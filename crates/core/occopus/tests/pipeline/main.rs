@@ -159,6 +159,7 @@ const KNOWN: [&str; 7] = [
 
 /// Tests each Jinja2 construct separately, in a text of one line and in one of several lines.
 #[test]
+#[ignore = "soak long"]
 fn constructs_render_as_the_original_renders_them() {
     let python = python::environment();
     let variables = json!({
@@ -207,6 +208,7 @@ fn sentence(value: &Value) -> String {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn what_is_rendered_is_what_the_original_renders() {
     let python = python::environment();
     let (batches, size) = count((2, 150), (25, 200));

@@ -11,8 +11,8 @@ use xtask::linted::with_lints;
 use xtask::out::say;
 use xtask::setup;
 use xtask::shell::{cargo, command, describe, read};
-use xtask::soaks::Tests;
 use xtask::soaks::record::Outcome;
+use xtask::soaks::{Tests, marked};
 
 use super::{Part, released};
 use crate::{bench, dist};
@@ -34,7 +34,9 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
     if !tests.packages.is_empty() {
         setup::install(tests.packages)?;
     }
-    let mut variables = Vec::new();
+    let marked = tests.marked_for.map(marked::functions).transpose()?;
+    let scale = if marked.is_some() { "quick" } else { "full" };
+    let mut variables = vec![("MUSTER_TEST_SCALE", PathBuf::from(scale))];
     if tests.uses_release_build() {
         variables.push(("MUSTER_TEST_PROGRAM", todays_program()?));
     }
@@ -53,8 +55,7 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
 
     let mut parts = Vec::new();
     for program in read(build)?.lines().filter_map(TestProgram::from_message) {
-        let listed = read(program.command(&[&["--list"], tests.filters].concat()))?;
-        for test in listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned) {
+        for test in program.select(tests.filters, marked.as_deref())? {
             let name = format!("{} {test}", program.name);
             let program = program.clone();
             let variables = variables.clone();
@@ -63,7 +64,8 @@ pub(super) fn parts(tests: &Tests, released: Option<&str>) -> Result<Vec<Part>> 
     }
 
     // A renamed test must not drop out of its soak unnoticed.
-    for filter in tests.filters.iter().take_while(|filter| !filter.starts_with("--")) {
+    let filters = tests.filters.iter().copied().take_while(|filter| !filter.starts_with("--"));
+    for filter in filters.chain(marked.iter().flatten().map(String::as_str)) {
         let matches = parts.iter().any(|part| part.name.contains(filter));
         ensure!(matches, "no test matches `{filter}`\nhint: correct crates/dev/xtask/src/soaks/list.rs");
     }
@@ -93,14 +95,26 @@ impl TestProgram {
     /// The program inherits the environment.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut program = command(&self.path, arguments);
-        // Tests that only soaks run are marked as ignored.
-        program.arg("--include-ignored").env("MUSTER_TEST_SCALE", "full");
         program.current_dir(&self.crate_folder).env("CARGO_MANIFEST_DIR", &self.crate_folder);
         program
     }
 
+    /// Tests that only soaks run are marked as ignored.
+    fn select(&self, filters: &[&str], marked: Option<&[String]>) -> Result<Vec<String>> {
+        let kinds = if marked.is_some() { "--ignored" } else { "--include-ignored" };
+        let listed = read(self.command(&[&["--list", kinds], filters].concat()))?;
+        let is_selected =
+            |test: &&str| marked.is_none_or(|names| names.iter().any(|name| test.rsplit("::").next() == Some(name)));
+        Ok(listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"))
+            .filter(is_selected)
+            .map(str::to_owned)
+            .collect())
+    }
+
     fn run(&self, test: &str, variables: &[(&str, PathBuf)], figures: &mut Vec<String>) -> Result<Outcome> {
-        let mut program = self.command(&["--exact", test]);
+        let mut program = self.command(&["--include-ignored", "--exact", test]);
         program.envs(variables.iter().cloned());
         watch(program, figures)
     }

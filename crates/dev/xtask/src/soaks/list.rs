@@ -60,6 +60,12 @@ const DATA: &[&str] =
 
 pub const SOAKS: &[Soak] = &[
     Soak {
+        name: "long",
+        what: "Runs the ordinary tests of all areas that take too long for CI, with the same build and the same counts.",
+        sources: &[&["crates", "recipes", "web", "python"]],
+        work: Work::Tests(Tests::marked_for("long").at_once(6)),
+    },
+    Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
                random recorded step, sometimes together with the power of all nodes, and runs them again. The final \

@@ -1,6 +1,7 @@
 //! Describes the soaks and their recorded results. `xtask-long` runs them.
 
 mod list;
+pub mod marked;
 pub mod page;
 pub mod record;
 pub mod stale;
@@ -50,6 +51,8 @@ pub struct Tests {
     pub build: &'static str,
     /// Arguments of the test programs that select tests.
     pub filters: &'static [&'static str],
+    /// Selects the tests that are marked for this soak. They run as in CI: with the debug build, and with their quick counts.
+    pub marked_for: Option<&'static str>,
     /// The number of tests that run at once; by default one for each processor.
     pub at_once: Option<usize>,
     /// Packages of Debian that only these tests need.
@@ -68,6 +71,7 @@ impl Tests {
         Self {
             build,
             filters,
+            marked_for: None,
             at_once: None,
             packages: &[],
             released: None,
@@ -79,7 +83,11 @@ impl Tests {
 
     /// The release build lacks optional features, and tests of a single library do not start the program.
     pub fn uses_release_build(&self) -> bool {
-        self.build.contains("--workspace") && !self.build.contains("--features")
+        self.marked_for.is_none() && self.build.contains("--workspace") && !self.build.contains("--features")
+    }
+
+    const fn marked_for(soak: &'static str) -> Self {
+        Self { marked_for: Some(soak), ..Self::new("--workspace", &[]) }
     }
 
     const fn at_once(self, count: usize) -> Self {

@@ -5,8 +5,8 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ItemFn, Stmt};
 
 use super::file::File;
-use super::sources::SOAK_ONLY;
 use crate::soaks;
+use crate::soaks::marked::SOAK_ONLY;
 
 pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
     let mut complaints = Vec::new();

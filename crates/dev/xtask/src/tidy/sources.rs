@@ -1,12 +1,10 @@
 //! Checks conventions for Rust files.
 
 use super::file::File;
+use crate::soaks::marked::SOAK_ONLY;
 
 /// Longest file, in lines.
 const LINES_MAX: usize = 800;
-
-/// Marks a test that only a soak runs; the name of the soak follows.
-pub(super) const SOAK_ONLY: &str = concat!("#[", "ignore = \"soak ");
 
 /// Forbidden in the whole project. Each is split into two strings, so that this file passes.
 const NOWHERE: [(&str, &str); 3] = [

@@ -28,12 +28,14 @@ fn secrets_and_credentials_through_a_controller() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_database_is_used_where_psql_can_use_it() {
     require_nodes();
     run_with_database("servers");
 }
 
 #[test]
+#[ignore = "soak long"]
 fn another_controller_manages_a_cluster_or_says_that_it_cannot() {
     run_with_database("elsewhere");
 }

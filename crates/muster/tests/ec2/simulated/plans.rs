@@ -128,6 +128,7 @@ fn is_in_plan(call: &Parameters, plan: &Plan, had_expiry: bool) -> bool {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn every_changing_call_belongs_to_an_entry_of_the_plan() {
     let seen = Mutex::new(BTreeSet::new());
     let seeds = for_seeds(20, async |seed| {

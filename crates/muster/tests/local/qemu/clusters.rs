@@ -11,6 +11,7 @@ use super::{LONG, Setup};
 const ONE: &str = "vm: { image: small, size: { memory: 256M }, qemu: { KERNEL } }";
 
 #[test]
+#[ignore = "soak long"]
 fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
     require_nodes_as_plain_user();
     let setup = Setup::new(Sandbox::of_plain_user(program!()).with_one_account());

@@ -16,6 +16,7 @@ fn server_and_client(lab: &Lab, motd: &str, keys: &str) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn clients_are_edited_while_their_server_is_away_and_it_catches_up() {
     let lab = Lab::used(2);
     server_and_client(&lab, "first", "ssh-rsa GUEST");

@@ -53,6 +53,7 @@ fn follow(lab: &Lab, condition: &Value) -> String {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn faults_of_disks_fail_only_for_the_cluster_and_their_remedies_lead_back() {
     let lab = cluster(
         "cloud_init: { mounts: [[work, /srv/work, tmpfs, 'size=10m,nr_inodes=50'], [fixed, /srv/fixed, tmpfs, ro]] }",
@@ -93,6 +94,7 @@ fn faults_of_disks_fail_only_for_the_cluster_and_their_remedies_lead_back() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn units_raid_and_smart_are_reported_and_can_be_silenced() {
     let lab = cluster(
         r#"files: { /etc/systemd/system/backup.service: "[Service]\nType=oneshot\nExecStart=test -e /run/target\n" }"#,
@@ -147,6 +149,7 @@ fn units_raid_and_smart_are_reported_and_can_be_silenced() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_hung_mount_hangs_no_agent_and_a_controller_only_reports_faults() {
     let lab = cluster("cloud_init: { mounts: [[work, /srv/work, tmpfs, size=10m]] }");
     on_host(&lab, "fallocate -l 9500k /srv/work/big");

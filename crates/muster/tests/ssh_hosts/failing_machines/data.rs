@@ -40,6 +40,7 @@ fn assert_fails(lab: &Lab, line: &str, texts: &[&str]) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_unit_waits_for_its_disk_and_starts_when_that_returns() {
     let lab = Lab::used(1);
     let host = lab.hosts.host("a1");
@@ -88,6 +89,7 @@ fn a_mount_hides_nothing_and_its_place_refuses_writes(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn moved_data_is_used_only_when_it_is_accepted() {
     let lab = Lab::used(1);
     lab.describe_used(&format!("{WIKI}, {PAGES}"));

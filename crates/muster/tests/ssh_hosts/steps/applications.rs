@@ -16,6 +16,7 @@ reload: [{ name: migrate, files: [/srv/app/version], command: echo migrate >>/sr
 units: { app: { files: [/srv/app] } }"#;
 
 #[test]
+#[ignore = "soak long"]
 fn a_command_and_its_undo_restart_the_unit_that_watches_their_folder() {
     let lab = Lab::used(1);
     lab.ask("echo 'server { listen 8081; return 200; }' >/etc/nginx/sites-available/wiki");

@@ -89,6 +89,7 @@ fn a_package_sets_itself_up_and_its_daemon_never_has_its_settings() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn units_do_their_work_start_at_boot_and_end_with_their_entries() {
     let lab = Lab::used(1);
     lab.hosts.run(

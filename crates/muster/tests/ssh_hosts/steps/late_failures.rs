@@ -64,6 +64,7 @@ fn try_edits(count: u8, edits: &[[&str; 3]]) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_unit_that_the_edit_breaks_or_stops_runs_again_after_the_revert() {
     try_edits(2, &BAD_EDITS[..2]);
 }

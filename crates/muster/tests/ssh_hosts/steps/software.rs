@@ -62,6 +62,7 @@ fn a_python_package_with_only_a_setup_script_is_removed() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_package_goes_down_as_well_as_up_and_gets_its_own_configuration_back() {
     let lab = Lab::used(1);
     for (version, fields) in [("1", "Conflicts: nftables\n"), ("2", "Conflicts: cron\n")] {

@@ -6,6 +6,7 @@ use super::{Software, UNIT};
 use crate::lab::{Lab, TRACES, assert_says};
 
 #[test]
+#[ignore = "soak long"]
 fn after_a_failed_first_run_only_a_new_unit_waits_for_its_configuration() {
     let lab = Lab::used(1);
     let files = [("/lib/systemd/system/queue.service", UNIT)];

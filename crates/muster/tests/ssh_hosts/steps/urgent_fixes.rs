@@ -16,6 +16,7 @@ fn on_all(lab: &Lab, script: &str) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn an_excluded_node_gets_only_revocations_until_a_run_selects_it() {
     let lab = Lab::new(3);
     describe(&lab, "old", "users: { bob: { ssh_authorized_keys: [ssh-ed25519 AAAB laptop] } }");
@@ -36,6 +37,7 @@ fn an_excluded_node_gets_only_revocations_until_a_run_selects_it() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_withheld_password_returns_with_the_former_file() {
     let lab = Lab::new(2);
     let up = |settings: &str, options: &str| {

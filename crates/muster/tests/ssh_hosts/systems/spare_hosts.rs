@@ -21,6 +21,7 @@ test:
 "#;
 
 #[test]
+#[ignore = "soak long"]
 fn hosts_are_examined_and_tested_only_if_they_are_named_and_free() {
     let lab = with_config(Lab::used(1));
     let password = lab.hosts.password();

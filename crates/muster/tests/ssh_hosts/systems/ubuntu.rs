@@ -12,6 +12,7 @@ const OUTDATED: &str =
 const PROCESS: &str = "systemctl show --value --property=MainPID waiter";
 
 #[test]
+#[ignore = "soak long"]
 fn installations_restart_nothing_and_the_socket_follows_the_ports() {
     let lab = imitation(Imitation::Ubuntu2404, 1, &[]);
     let repository = lab.hosts.repository();

@@ -85,6 +85,7 @@ fn listed<'a>(report: &'a Value, key: &Key<'_>) -> &'a Value {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn doubtful_keys_leave_other_accounts_only_by_their_fingerprints() {
     let lab = cluster(2);
     let [own, device, colleague, server, other] = [

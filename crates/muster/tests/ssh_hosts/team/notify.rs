@@ -133,6 +133,7 @@ fn targets_are_set_changed_and_removed() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_dead_host_gives_one_mail_and_one_when_it_is_back() {
     let lab = Lab::new(2);
     let (mut server, web) = (MailServer::start(ANY_PORT), WebServer::start());
@@ -190,6 +191,7 @@ notify:
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_host_that_returns_with_its_agent_is_reported_as_back() {
     let lab = Lab::new(1);
     let server = MailServer::start(ANY_PORT);
@@ -207,6 +209,7 @@ fn a_host_that_returns_with_its_agent_is_reported_as_back() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_heartbeat_stops_when_another_computer_takes_the_cluster_over() {
     let lab = Lab::new(1);
     let web = WebServer::start();
@@ -274,6 +277,7 @@ fn a_password_is_sent_only_with_verified_tls() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn a_backup_from_before_a_rotation_is_reported_and_its_hosts_get_new_keys() {
     let lab = Lab::new(2);
     lab.describe("hosts: [a1, a2]");

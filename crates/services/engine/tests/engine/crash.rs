@@ -154,26 +154,31 @@ async fn building_survives_a_crash_at_every_call() {
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn changing_survives_a_crash_at_every_call() {
     crash_everywhere(Work::Change, On::OneProvider).await;
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn removing_survives_a_crash_at_every_call() {
     crash_everywhere(Work::Remove, On::OneProvider).await;
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn building_on_two_providers_survives_a_crash_at_every_call() {
     crash_everywhere(Work::Build, On::TwoProviders).await;
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn moving_to_another_provider_survives_a_crash_at_every_call() {
     crash_everywhere(Work::Change, On::TwoProviders).await;
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn removing_from_two_providers_survives_a_crash_at_every_call() {
     crash_everywhere(Work::Remove, On::TwoProviders).await;
 }

@@ -54,6 +54,7 @@ async fn nothing_is_written_before_the_plan_is_carried_out() {
 }
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn a_run_that_dies_anywhere_ends_the_same_when_it_is_repeated_or_carried_on() {
     for (call, again) in (1..200).flat_map(|call| [(call, true), (call, false)]) {
         let world = World::new();

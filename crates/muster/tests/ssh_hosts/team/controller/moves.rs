@@ -18,6 +18,7 @@ fn assert_no_controller(site: &Site) {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn the_state_moves_to_a_host_and_back() {
     let site = Site::new(2);
     let (ann, eve) = (site.person("ann"), site.without_account("eve"));

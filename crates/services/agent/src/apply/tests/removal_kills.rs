@@ -20,6 +20,7 @@ const AFTER: &str = "muster: {prune: true, absent: [/leaves]}";
 const ORIGINALS: [&str; 4] = ["leaves", "returns", "used/list", "used/replaced"];
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn a_removal_continues_after_a_kill_at_any_change() {
     match std::env::var_os(VARIABLE) {
         Some(folder) => {

@@ -85,6 +85,7 @@ fn crashes_and_wrong_answers_leave_a_correct_cluster() {
 const DAMAGES_FAILED_ONCE: [u64; 1] = [725];
 
 #[test]
+#[ignore = "soak long"]
 fn damage_from_outside_is_repaired_by_each_up() {
     let seeds = seeds(count(40, 5000), &DAMAGES_FAILED_ONCE);
     let mut tally = Tally::default();
@@ -97,6 +98,7 @@ fn damage_from_outside_is_repaired_by_each_up() {
 }
 
 #[test]
+#[ignore = "soak long"]
 fn health_that_fails_is_repaired_by_each_up_on_the_same_machine() {
     let seeds = seeds(count(30, 3000), &[]);
     let mut tally = Tally::default();

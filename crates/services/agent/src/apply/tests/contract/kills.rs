@@ -17,6 +17,7 @@ const VARIABLE: &str = "MUSTER_TEST_NODE";
 const CALLS: &str = "write,?rename,?renameat,renameat2,?unlink,unlinkat,?rmdir";
 
 #[tokio::test]
+#[ignore = "soak long"]
 async fn every_kind_continues_after_a_kill_at_any_write() {
     match std::env::var_os(VARIABLE) {
         Some(folder) => apply_all(Path::new(&folder)).await,
