@@ -117,7 +117,7 @@ fn a_daemon_that_rpm_starts_waits_for_its_settings() {
         r#"daemon() {
              install -D /dev/stdin /srv/rpm/$1/etc/vendor-$1/settings
              rpm_service $1 unit$2 "/bin/sh -c 'cat /etc/vendor-$1/settings >>/var/tmp/$1; exec sleep infinity'"
-             rpm_add $1 1 '' "echo \$HOME >>/var/tmp/homes; $3 enable --now unit$2; until ! $3 is-active unit$2 || test -s /var/tmp/$1; do :; done"
+             rpm_add $1 1 'Provides: /bin/sh' "echo \$HOME >>/var/tmp/homes; $3 enable --now unit$2; until ! $3 is-active unit$2 || test -s /var/tmp/$1; do :; done"
          }
          echo shipped | daemon held 1 systemctl
          echo shipped | daemon escaped 2 /bin/systemctl
@@ -137,7 +137,7 @@ fn a_daemon_that_rpm_starts_waits_for_its_settings() {
 #[ignore = "soak systems"]
 fn dnf_reaches_its_server_through_the_owner() {
     let lab = rocky("rpm_add tool 1; rpm_publish");
-    let packed = lab.hosts.run("a1", "tar -C /var/local -c rpms | base64");
+    let packed = lab.hosts.run("a1", "cd /var/local && python3 -m tarfile -c /tmp/rpms.tar rpms && base64 /tmp/rpms.tar");
     let unpack = format!(
         "base64 -d {} | tar -xC {}",
         lab.sandbox.write("rpms", &packed).display(),
