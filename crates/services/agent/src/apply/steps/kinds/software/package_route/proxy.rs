@@ -84,7 +84,11 @@ impl Service {
     async fn answer(&self, mut request: Request<Incoming>, upstream: &Upstream) -> Response<Body> {
         let login = request.headers_mut().remove(header::PROXY_AUTHORIZATION);
         if !login.is_some_and(|login| login.to_str().is_ok_and(|login| token_matches(login, &self.login_hash))) {
-            return empty(StatusCode::PROXY_AUTHENTICATION_REQUIRED);
+            // dnf sends the password only after this challenge.
+            let mut challenge = empty(StatusCode::PROXY_AUTHENTICATION_REQUIRED);
+            let scheme = header::HeaderValue::from_static("Basic realm=\"muster\"");
+            challenge.headers_mut().insert(header::PROXY_AUTHENTICATE, scheme);
+            return challenge;
         }
         let uri = request.uri();
         let server = uri.host().and_then(|host| Server::parse(&format!("{host}:{}", uri.port_u16().unwrap_or(80))));
