@@ -4,6 +4,7 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use lettre::address::Envelope;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::{Mailbox, Message};
 use lettre::transport::smtp::authentication::Credentials;
@@ -16,49 +17,55 @@ use muster_types::{OneLine, Redacted};
 use sha2::{Digest as _, Sha256};
 
 use super::notification::{LINES_MAX, Notification, condition};
+use super::target::Refusal;
 
 /// For each answer of the server.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_IN_ALL: Duration = Duration::from_mins(2);
 
-/// Marks an error after which a mail must not be sent again.
-#[derive(Debug)]
-pub(super) struct PartlySent;
-
-impl fmt::Display for PartlySent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the server has accepted only some recipients")
-    }
-}
-
+/// Each recipient has a transaction of its own, so that the server's answer is about that recipient alone.
 pub(super) async fn send(
     mail: &Mail,
+    recipient: &str,
     password: Option<&Redacted<String>>,
     notification: &Notification<'_>,
 ) -> anyhow::Result<()> {
     let host = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
-    let message = message(mail, notification, &host)?;
+    let from = sender(mail, &host)?;
+    let content = message(mail, &from, notification, &host)?.formatted();
+    let greeting = greeting(&host, from.domain());
+    let envelope = Envelope::new(Some(from), vec![address(recipient)?])?;
     let credentials = mail.login.as_ref().zip(password);
     let credentials = credentials.map(|(login, word)| Credentials::new(login.user.clone(), word.expose().clone()));
+
     let mail = mail.clone();
-    let sending = tokio::task::spawn_blocking(move || deliver(transport(&mail, credentials, host)?, &message));
+    let sending = tokio::task::spawn_blocking(move || {
+        let Err(error) = transport(&mail, credentials, greeting)?.build().send_raw(&envelope, &content) else {
+            return Ok(());
+        };
+        // Its text contains those of its sources.
+        let problem = error.to_string();
+        Err(if error.is_permanent() { Refusal(problem).into() } else { anyhow::Error::msg(problem) })
+    });
     tokio::time::timeout(TIMEOUT_IN_ALL, sending).await.ok().context("the mail server is too slow")??
 }
 
-fn deliver(transport: SmtpTransportBuilder, message: &Message) -> anyhow::Result<()> {
-    let Err(error) = transport.clone().build().send(message) else { return Ok(()) };
-    // Its text contains those of its sources.
-    let problem = anyhow::anyhow!("{error}");
-
-    // One wrong address must not keep the mail from the others. The first attempt has found out whether there is one.
-    let may_be_recipient = error.status().is_some() && message.envelope().to().len() > 1;
-    if may_be_recipient && transport.allow_partial_recipients(true).build().send(message).is_ok() {
-        return Err(problem.context(PartlySent));
+/// Servers refuse a name without a domain, and some also the address of the loopback interface, which is the last resort.
+fn greeting(host: &str, domain_of_sender: &str) -> ClientId {
+    if host.contains('.') {
+        ClientId::Domain(host.to_owned())
+    } else if domain_of_sender.contains('.') && domain_of_sender.is_ascii() {
+        ClientId::Domain(format!("{host}.{domain_of_sender}"))
+    } else {
+        ClientId::default()
     }
-    Err(problem)
 }
 
-fn transport(mail: &Mail, credentials: Option<Credentials>, own_name: String) -> anyhow::Result<SmtpTransportBuilder> {
+fn transport(
+    mail: &Mail,
+    credentials: Option<Credentials>,
+    greeting: ClientId,
+) -> anyhow::Result<SmtpTransportBuilder> {
     let server = &mail.server;
     let parameters = TlsParameters::builder(server.host.clone());
     let tls = if server.has_implicit_tls {
@@ -70,26 +77,21 @@ fn transport(mail: &Mail, credentials: Option<Credentials>, own_name: String) ->
         Tls::Opportunistic(parameters.dangerous_accept_invalid_certs(true).build()?)
     };
 
-    let mut transport = SmtpTransport::builder_dangerous(&server.host).port(server.port).tls(tls);
-    // Many servers refuse a name without a domain, but not the default, which is an address.
-    if own_name.contains('.') {
-        transport = transport.hello_name(ClientId::Domain(own_name));
-    }
+    let mut transport = SmtpTransport::builder_dangerous(&server.host).port(server.port).tls(tls).hello_name(greeting);
     if let Some(credentials) = credentials {
         transport = transport.credentials(credentials);
     }
     Ok(transport.timeout(Some(TIMEOUT)))
 }
 
-fn message(mail: &Mail, notification: &Notification<'_>, host: &str) -> anyhow::Result<Message> {
-    let from = sender(mail, host)?;
+fn message(mail: &Mail, from: &Address, notification: &Notification<'_>, host: &str) -> anyhow::Result<Message> {
     // A repeated attempt has the same id, by which mail programs drop a second copy.
     let digest = Sha256::digest(serde_json::to_vec(notification)?);
     let id = format!("<{}@{}>", hex::encode(&digest[..16]), from.domain());
     let is_automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
 
     let mut builder = Message::builder()
-        .from(Mailbox::new(Some("Muster".to_owned()), from))
+        .from(Mailbox::new(Some("Muster".to_owned()), from.clone()))
         .subject(format!("{:.120}", notification.text.lines().next().unwrap_or_default()))
         .message_id(Some(id))
         .raw_header(is_automatic)

@@ -39,7 +39,7 @@ struct Watch {
     outage: Outage,
     store: Option<Arc<dyn Store>>,
     supervisor: Supervisor,
-    /// Each with the queue of its task, which ends when this is dropped.
+    /// One entry for each recipient, with the queue of its task, which ends when this is dropped.
     targets: Vec<(Target, mpsc::Sender<Condition>)>,
     targets_read: Option<Instant>,
     mark: PathBuf,
@@ -129,10 +129,14 @@ impl Watch {
     /// A target that several clusters have gets each message once.
     fn add_targets(&mut self, targets: Vec<Target>) {
         for target in targets {
-            if self.targets.iter().all(|(known, _)| *known != target) {
+            if self.targets.iter().any(|(known, _)| *known == target) {
+                continue;
+            }
+            for recipient in target.recipients() {
                 let (sender, unsent) = mpsc::channel(UNSENT_MAX);
-                self.supervisor.spawn("notifications of outages", OnError::Log, deliver(target.clone(), unsent));
-                self.targets.push((target, sender));
+                let delivery = deliver(target.clone(), recipient.to_owned(), unsent);
+                self.supervisor.spawn("notifications of outages", OnError::Log, delivery);
+                self.targets.push((target.clone(), sender));
             }
         }
     }
@@ -159,16 +163,16 @@ async fn follow_promotions(context: Context) -> Result<(), StoreError> {
     }
 }
 
-async fn deliver(target: Target, mut unsent: mpsc::Receiver<Condition>) -> Result<(), Infallible> {
+async fn deliver(target: Target, recipient: String, mut unsent: mpsc::Receiver<Condition>) -> Result<(), Infallible> {
     while let Some(condition) = unsent.recv().await {
         let text = OneLine(&condition.to_string()).to_string();
         let previous = Some(if condition.needs_attention() { HealthState::Healthy } else { HealthState::Failed });
         let body = EventBody::Health { condition, previous };
         let events = &[Event { v: EVENT_VERSION, at: Timestamp::now(), run: RunId::new("health"), body }];
         let notification = Notification { version: EVENT_VERSION, cluster: "", text, events, omitted: 0 };
-        while let Err(error) = target.send(&notification).await {
+        while let Err(error) = target.send_to(&recipient, &notification).await {
             tracing::warn!("{} has failed: {}", target.name(), error.problem);
-            if error.is_partly_sent || unsent.is_closed() {
+            if error.is_refused || unsent.is_closed() {
                 break;
             }
             sleep(RETRY).await;

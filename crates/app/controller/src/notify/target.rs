@@ -1,5 +1,6 @@
 //! Delivers a notification to a mail server, a webhook or a command.
 
+use std::fmt;
 use std::io::{Seek as _, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,13 +10,16 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::resources::notify::stored::{self, Setting};
 use muster_engine::notify::{Heartbeat, WebAddress};
-use muster_http_api::{ClientSettings, HeaderValue, HttpClient, Method, Proxies, Request, header};
+use muster_http_api::{
+    ClientSettings, HeaderValue, HttpClient, Method, Proxies, Request, Response, StatusCode, header,
+};
 use muster_pki::Secrets;
 use muster_types::text;
 use muster_types::{ClusterName, OneLine, Redacted};
+use serde::Serialize;
 
-use super::mail::{self, PartlySent};
 use super::notification::Notification;
+use super::{chat, mail};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -41,9 +45,21 @@ pub(crate) enum Target {
 #[derive(Debug)]
 pub(crate) struct SendError {
     pub(crate) problem: String,
-    /// Some recipients have the message, so it is not sent again.
-    pub(crate) is_partly_sent: bool,
+    /// The server would give the same answer again. Otherwise the message is only deferred.
+    pub(crate) is_refused: bool,
 }
+
+/// A final answer of a server.
+#[derive(Debug)]
+pub(super) struct Refusal(pub(super) String);
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Refusal {}
 
 impl NotifyOptions {
     pub(crate) fn targets(&self) -> Result<Vec<Target>, Failure> {
@@ -103,15 +119,32 @@ impl Target {
         self.setting().is_some_and(Setting::is_heartbeat)
     }
 
-    /// Makes one attempt. A heartbeat has no content.
-    pub(crate) async fn send(&self, notification: &Notification<'_>) -> Result<(), SendError> {
-        Box::pin(self.deliver(notification)).await.map_err(|error| SendError {
-            problem: format!("{:.500}", OneLine(&format!("{error:#}")).to_string()),
-            is_partly_sent: error.is::<PartlySent>(),
+    /// The addresses of mail. Any other target has one recipient, whose name is empty.
+    pub(crate) fn recipients(&self) -> Vec<&str> {
+        match self.setting() {
+            Some(Setting::Mail(mail)) => mail.to.iter().map(String::as_str).collect(),
+            _ => vec![""],
+        }
+    }
+
+    /// Makes one attempt for each recipient, and returns the problems. A heartbeat has no content.
+    pub(crate) async fn send(&self, notification: &Notification<'_>) -> Result<(), String> {
+        let mut problems = Vec::new();
+        for recipient in self.recipients() {
+            problems.extend(self.send_to(recipient, notification).await.err().map(|error| error.problem));
+        }
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+    }
+
+    pub(crate) async fn send_to(&self, recipient: &str, notification: &Notification<'_>) -> Result<(), SendError> {
+        Box::pin(self.deliver(recipient, notification)).await.map_err(|error| {
+            let who = if self.recipients().len() > 1 { format!("for {recipient}: ") } else { String::new() };
+            let problem = format!("{who}{:.500}", OneLine(&format!("{error:#}")).to_string());
+            SendError { problem, is_refused: error.is::<Refusal>() }
         })
     }
 
-    async fn deliver(&self, notification: &Notification<'_>) -> anyhow::Result<()> {
+    async fn deliver(&self, recipient: &str, notification: &Notification<'_>) -> anyhow::Result<()> {
         let (setting, secret) = match self {
             Self::OfFile(setting, secret) => (&**setting, secret.as_ref()),
             Self::Webhook(url) => return post(url.expose(), notification).await,
@@ -125,17 +158,15 @@ impl Target {
             WebAddress::Secret(_) => secret.map(|secret| secret.expose().clone()).unwrap_or_default(),
         };
         match setting {
-            Setting::Mail(settings) => mail::send(settings, secret, notification).await,
+            Setting::Mail(settings) => mail::send(settings, recipient, secret, notification).await,
             Setting::Webhook(address) => post(&url(address), notification).await,
-            Setting::Heartbeat(Heartbeat { url: address, .. }) => {
-                call(request(Method::GET, &url(address))?, "the server").await
-            }
+            Setting::Heartbeat(Heartbeat { url: address, .. }) => beat(&url(address)).await,
         }
     }
 }
 
-fn json(notification: &Notification<'_>) -> anyhow::Result<Vec<u8>> {
-    let mut body = serde_json::to_vec(notification)?;
+fn json(document: &impl Serialize) -> anyhow::Result<Vec<u8>> {
+    let mut body = serde_json::to_vec(document)?;
     body.push(b'\n');
     Ok(body)
 }
@@ -156,15 +187,27 @@ fn client() -> anyhow::Result<HttpClient> {
 }
 
 async fn post(url: &str, notification: &Notification<'_>) -> anyhow::Result<()> {
-    let mut request = Request { body: json(notification)?.into(), ..request(Method::POST, url)? };
+    let mut request = request(Method::POST, url)?;
+    request.body = json(&chat::document(&request.url, notification)?)?.into();
     request.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    call(request, "the webhook").await
+    call(request, "the webhook").await.map(drop)
 }
 
-async fn call(request: Request, peer: &str) -> anyhow::Result<()> {
-    let status = Box::pin(client()?.send(request)).await?.status;
-    ensure!(status.is_success(), "{peer} answered {status}");
+async fn beat(url: &str) -> anyhow::Result<()> {
+    let answer = call(request(Method::GET, url)?, "the server").await?;
+    // Healthchecks gives this answer with the status 200.
+    ensure!(answer.text().trim() != "OK (not found)", "the server has no check with this URL");
     Ok(())
+}
+
+async fn call(request: Request, peer: &str) -> anyhow::Result<Response> {
+    const TEMPORARY: [StatusCode; 3] =
+        [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_EARLY, StatusCode::TOO_MANY_REQUESTS];
+    let answer = Box::pin(client()?.send(request)).await?;
+    let problem = format!("{peer} answered {}", answer.status);
+    ensure!(!answer.status.is_client_error() || TEMPORARY.contains(&answer.status), Refusal(problem));
+    ensure!(answer.status.is_success(), problem);
+    Ok(answer)
 }
 
 async fn run(script: &str, notification: &Notification<'_>) -> anyhow::Result<()> {

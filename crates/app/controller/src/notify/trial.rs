@@ -51,7 +51,7 @@ pub async fn send_tests(context: &Context) -> Result<NotifyTest, Failure> {
 
     let mut tested = Vec::new();
     for ((name, target), result) in targets.into_iter().zip(results) {
-        let problem = result.err().map(|error| error.problem);
+        let problem = result.err();
         stored::record_attempt(&context.documents_of(&cluster), &name, problem.as_deref())?;
         let description = target.setting().map(Setting::description).unwrap_or_default();
         tested.push(TestedTarget { name, description, problem });

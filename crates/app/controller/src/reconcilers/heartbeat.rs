@@ -1,6 +1,7 @@
-//! Requests the heartbeat URL of a cluster's file while the controller watches that cluster.
+//! Requests the heartbeat URL of a cluster's file while the controller watches that cluster, and its messages arrive.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -13,7 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::ClusterReconciler;
 use super::cluster_pass::ClusterPass;
-use super::messages::report_attempt;
+use super::messages::{Messages, count_failure, record_attempt};
 use crate::monitoring::Monitor;
 use crate::notify::notification::Notification;
 use crate::notify::target::Target;
@@ -23,14 +24,15 @@ const RETRY: Duration = Duration::from_secs(15);
 
 pub(super) struct Heartbeats {
     monitor: Monitor,
+    messages: Arc<Messages>,
     failures: Counter,
     /// When the next one is due. A changed target gets one at once.
     next: Mutex<BTreeMap<ClusterName, (Target, Instant)>>,
 }
 
 impl Heartbeats {
-    pub(super) fn new(monitor: Monitor, failures: Counter) -> Self {
-        Self { monitor, failures, next: Mutex::default() }
+    pub(super) fn new(monitor: Monitor, messages: Arc<Messages>, failures: Counter) -> Self {
+        Self { monitor, messages, failures, next: Mutex::default() }
     }
 
     fn due_in(&self, cluster: &ClusterName, target: &Target) -> Duration {
@@ -58,7 +60,8 @@ impl ClusterReconciler for Heartbeats {
         let name = &cluster.record.name;
         let targets = Target::of_cluster(name, &cluster.clusters.context)?;
         let found = targets.into_iter().find(|(_, target)| target.is_heartbeat());
-        let Some((key, target)) = found.filter(|_| self.monitor.is_watching(name)) else { return Ok(Next::Again) };
+        let can_report = self.monitor.is_watching(name) && !self.messages.cannot_send(name);
+        let Some((key, target)) = found.filter(|_| can_report) else { return Ok(Next::Again) };
         let Some(Setting::Heartbeat(heartbeat)) = target.setting() else { return Ok(Next::Again) };
 
         if self.due_in(name, &target).is_zero() {
@@ -68,7 +71,10 @@ impl ClusterReconciler for Heartbeats {
             };
             let pause = if result.is_ok() { heartbeat.every } else { heartbeat.every.min(RETRY) };
             self.next.lock().insert(name.clone(), (target.clone(), begun + pause));
-            report_attempt(cluster, &key, result, &self.failures).await;
+            if let Err(problem) = &result {
+                count_failure(cluster, &key, problem, &self.failures);
+            }
+            record_attempt(cluster, &key, result.err().as_deref()).await;
         }
         Ok(Next::Within(self.due_in(name, &target)))
     }

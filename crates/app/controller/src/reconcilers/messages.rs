@@ -1,6 +1,6 @@
 //! Sends a message about each failure and its end to the targets in a cluster's file, in order and at least once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,26 +11,21 @@ use muster_app::error::Failure;
 use muster_cluster::resources::notify::stored::{self, OUTBOX};
 use muster_cluster::state::health_record::Recorder;
 use muster_server::Next;
-use muster_stdx::Backoff;
 use muster_types::{ClusterName, RunId, Timestamp};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
-use serde::{Deserialize, Serialize};
 
 use super::ClusterReconciler;
 use super::cluster_pass::ClusterPass;
 use crate::monitoring::Monitor;
-use crate::notify::incidents::{Incidents, Seen};
-use crate::notify::notification::{EVENTS_MAX, Notification};
+use crate::notify::incidents::Seen;
+use crate::notify::notification::Notification;
+use crate::notify::outbox::{Failures, Message, Outbox, Recipients};
 use crate::notify::target::{SendError, Target};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-const RETRY_FIRST: Duration = Duration::from_secs(5);
-const RETRY_LONGEST: Duration = Duration::from_mins(1);
 /// An attempt that is cancelled may still arrive, and then arrives twice. So it gets this time to finish.
 const GRACE: Duration = Duration::from_secs(5);
-/// Beyond this, the oldest messages are dropped.
-const UNSENT_MAX: usize = 100;
 
 pub(super) struct Messages {
     monitor: Monitor,
@@ -45,28 +40,10 @@ struct Progress {
     created_at: Timestamp,
     outbox: Outbox,
     stored: Outbox,
-    /// Keyed by the names of failing targets.
-    retries: BTreeMap<String, Retry>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Outbox {
-    incidents: Incidents,
-    /// The oldest first.
-    unsent: Vec<Message>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Message {
-    events: Vec<Event>,
-    omitted: usize,
-    /// The names of those that do not have it yet.
-    targets: BTreeSet<String>,
-}
-
-struct Retry {
-    due: Instant,
-    backoff: Backoff,
+    /// Those of the last pass. A target that changes gets its next attempt at once.
+    targets: Vec<(String, Target)>,
+    /// Keyed by target and recipient.
+    failures: BTreeMap<(String, String), Failures>,
 }
 
 #[async_trait]
@@ -101,7 +78,7 @@ impl ClusterReconciler for Messages {
 
         let progress = self.progress(cluster)?;
         let events = self.changes(cluster, &progress).await?;
-        progress.lock().outbox.add(events, &targets.iter().map(|(name, _)| name.clone()).collect());
+        progress.lock().begin(&targets, events);
         save(cluster, &progress).await;
         join_all(targets.iter().map(|(name, target)| self.deliver(cluster, &progress, name, target))).await;
         Ok(Next::Again)
@@ -117,6 +94,11 @@ impl Messages {
         Self { monitor, failures, started_at: Timestamp::now(), clusters: Mutex::default() }
     }
 
+    /// Whether a message about the cluster has reached nobody for too long.
+    pub(super) fn cannot_send(&self, cluster: &ClusterName) -> bool {
+        self.clusters.lock().get(cluster).is_some_and(|progress| progress.lock().outbox.is_stuck(Timestamp::now()))
+    }
+
     fn progress(&self, cluster: &ClusterPass<'_>) -> Result<Arc<Mutex<Progress>>, Failure> {
         let (name, created_at) = (&cluster.record.name, cluster.record.created_at);
         let known = self.clusters.lock().get(name).cloned();
@@ -126,7 +108,8 @@ impl Messages {
         let documents = cluster.clusters.context.documents_of(name);
         // If it cannot be parsed, the problems that still exist are reported again.
         let outbox: Outbox = documents.get(OUTBOX)?.and_then(|found| documents.parse(&found).ok()).unwrap_or_default();
-        let progress = Progress { created_at, stored: outbox.clone(), outbox, retries: BTreeMap::new() };
+        let progress =
+            Progress { created_at, stored: outbox.clone(), outbox, targets: Vec::new(), failures: BTreeMap::new() };
         let progress = Arc::new(Mutex::new(progress));
         self.clusters.lock().insert(name.clone(), Arc::clone(&progress));
         Ok(progress)
@@ -150,44 +133,44 @@ impl Messages {
         Ok(changes.into_iter().map(event).collect())
     }
 
-    /// Sends what the target lacks, up to its first failure.
+    /// Sends all that is due. Recipients follow each other, since mail servers limit the connections of a client.
     async fn deliver(&self, cluster: &ClusterPass<'_>, progress: &Mutex<Progress>, name: &str, target: &Target) {
-        while !cluster.token.is_cancelled() {
-            let Some(message) = progress.lock().next(name) else { return };
-            let notification = Notification::of_causes(&cluster.record.name, &message.events, message.omitted);
-            let deadline = async {
-                cluster.token.cancelled().await;
-                tokio::time::sleep(GRACE).await;
-            };
-            let result = tokio::select! {
-                // The message stays in the outbox.
-                result = target.send(&notification) => result,
-                // It only waits.
-                () = deadline => return,
-            };
-            progress.lock().finish(name, result.as_ref().err());
-            save(cluster, progress).await;
-            report_attempt(cluster, name, result, &self.failures).await;
+        for recipient in target.recipients() {
+            while !cluster.token.is_cancelled() {
+                let Some(message) = progress.lock().next(name, recipient) else { break };
+                let notification = Notification::of_causes(&cluster.record.name, &message.events, message.omitted);
+                let deadline = async {
+                    cluster.token.cancelled().await;
+                    tokio::time::sleep(GRACE).await;
+                };
+                let result = tokio::select! {
+                    // The message stays in the outbox.
+                    result = target.send_to(recipient, &notification) => result,
+                    // It only waits.
+                    () = deadline => return,
+                };
+                if let Err(error) = &result {
+                    count_failure(cluster, name, &error.problem, &self.failures);
+                }
+                let problem = progress.lock().finish(name, recipient, &message, result);
+                save(cluster, progress).await;
+                record_attempt(cluster, name, problem.as_deref()).await;
+            }
         }
     }
 }
 
-/// Makes the result known to the log, the metrics and `status`.
-pub(super) async fn report_attempt(
-    cluster: &ClusterPass<'_>,
-    target: &str,
-    result: Result<(), SendError>,
-    failures: &Counter,
-) {
+/// Makes it known to the log and the metrics.
+pub(super) fn count_failure(cluster: &ClusterPass<'_>, target: &str, problem: &str, failures: &Counter) {
+    failures.inc();
+    tracing::warn!(cluster = %cluster.record.name, "{target} has failed: {problem}");
+}
+
+/// Makes the result known to `status`.
+pub(super) async fn record_attempt(cluster: &ClusterPass<'_>, target: &str, problem: Option<&str>) {
     let name = &cluster.record.name;
-    let problem = result.err().map(|error| error.problem);
-    if let Some(problem) = &problem {
-        failures.inc();
-        tracing::warn!(cluster = %name, "{target} has failed: {problem}");
-    }
     if exists(cluster).await
-        && let Err(error) =
-            stored::record_attempt(&cluster.clusters.context.documents_of(name), target, problem.as_deref())
+        && let Err(error) = stored::record_attempt(&cluster.clusters.context.documents_of(name), target, problem)
     {
         tracing::warn!(cluster = %name, "cannot record the result of {target}: {}", muster_stdx::chain(&error));
     }
@@ -217,39 +200,41 @@ impl Progress {
         self.outbox == self.stored
     }
 
-    fn next(&self, target: &str) -> Option<Message> {
-        let is_due = self.retries.get(target).is_none_or(|retry| retry.due <= Instant::now());
-        self.outbox.unsent.iter().find(|message| is_due && message.targets.contains(target)).cloned()
+    fn begin(&mut self, targets: &[(String, Target)], events: Vec<Event>) {
+        let is_unchanged = |name: &str| self.targets.iter().any(|former| former.0 == name && targets.contains(former));
+        self.failures.retain(|(name, _), _| is_unchanged(name));
+        self.targets = targets.to_vec();
+        self.outbox.add(events, &recipients(targets));
+        self.outbox.tidy(&recipients(targets));
     }
 
-    /// Records the attempt to send the message that `next` has returned.
-    fn finish(&mut self, target: &str, error: Option<&SendError>) {
-        if error.is_some_and(|error| !error.is_partly_sent) {
-            let first = || Retry { due: Instant::now(), backoff: Backoff::new(RETRY_FIRST, RETRY_LONGEST) };
-            let retry = self.retries.entry(target.to_owned()).or_insert_with(first);
-            retry.due = Instant::now() + retry.backoff.pause();
-            return;
+    fn next(&self, target: &str, recipient: &str) -> Option<Message> {
+        let failures = self.failures.get(&(target.to_owned(), recipient.to_owned()));
+        self.outbox.next(target, recipient, failures, Instant::now()).cloned()
+    }
+
+    /// Records an attempt, and returns the problems of all recipients of the target.
+    fn finish(
+        &mut self,
+        target: &str,
+        recipient: &str,
+        message: &Message,
+        result: Result<(), SendError>,
+    ) -> Option<String> {
+        let (key, now) = ((target.to_owned(), recipient.to_owned()), Instant::now());
+        if let Err(error) = result {
+            self.failures.entry(key).or_insert_with(|| Failures::new(now)).add(message, error, now);
+        } else {
+            self.failures.remove(&key);
+            self.outbox.accept(target, recipient, message);
+            self.outbox.tidy(&recipients(&self.targets));
         }
-        self.retries.remove(target);
-        if let Some(message) = self.outbox.unsent.iter_mut().find(|message| message.targets.contains(target)) {
-            message.targets.remove(target);
-        }
-        self.outbox.unsent.retain(|message| !message.targets.is_empty());
+        let failing = self.failures.iter().filter(|((name, _), _)| name == target);
+        let problems: Vec<&str> = failing.map(|(_, failures)| failures.problem.as_str()).collect();
+        (!problems.is_empty()).then(|| problems.join("; "))
     }
 }
 
-impl Outbox {
-    /// Adds a message unless there are no events, and forgets the targets that have left the file.
-    fn add(&mut self, mut events: Vec<Event>, targets: &BTreeSet<String>) {
-        if !events.is_empty() {
-            let omitted = events.len().saturating_sub(EVENTS_MAX);
-            events.truncate(EVENTS_MAX);
-            self.unsent.push(Message { events, omitted, targets: targets.clone() });
-        }
-        for message in &mut self.unsent {
-            message.targets.retain(|name| targets.contains(name));
-        }
-        self.unsent.retain(|message| !message.targets.is_empty());
-        self.unsent.drain(..self.unsent.len().saturating_sub(UNSENT_MAX));
-    }
+fn recipients(targets: &[(String, Target)]) -> Recipients<'_> {
+    targets.iter().map(|(name, target)| (name.as_str(), target.recipients())).collect()
 }

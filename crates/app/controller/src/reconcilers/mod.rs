@@ -108,6 +108,7 @@ pub(super) fn add(
     let meaning = "Failed attempts to send changes of health";
     controller.metrics().register("notification_failures", meaning, failures.clone());
 
+    let messages = Arc::new(messages::Messages::new(monitor.clone(), failures.clone()));
     let mut all: Vec<Arc<dyn ClusterReconciler>> = vec![
         Arc::new(expiry::Expiry { paths: context.paths.clone() }),
         Arc::new(certificates::Certificates),
@@ -120,8 +121,8 @@ pub(super) fn add(
         Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
         Arc::new(history::History(monitor.clone())),
-        Arc::new(messages::Messages::new(monitor.clone(), failures.clone())),
-        Arc::new(heartbeat::Heartbeats::new(monitor, failures.clone())),
+        Arc::new(heartbeat::Heartbeats::new(monitor, Arc::clone(&messages), failures.clone())),
+        messages,
     ];
     if context.shared()?.is_some() {
         all.push(Arc::new(switchover::Switchover));

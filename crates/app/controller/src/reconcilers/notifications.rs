@@ -86,7 +86,7 @@ impl ClusterReconciler for Notifications {
                 return Ok(Next::Again);
             };
             self.failures.inc_by(result.is_err().into());
-            result.map_err(|error| anyhow::anyhow!(error.problem))?;
+            result.map_err(anyhow::Error::msg)?;
             // Noted before it is stored, so that a full disk does not repeat the notification.
             self.done.lock().insert(name.clone(), last);
             if store.cluster(name).await?.is_some_and(|record| !record.removing) {

@@ -137,7 +137,8 @@ fn a_daemon_that_rpm_starts_waits_for_its_settings() {
 #[ignore = "soak systems"]
 fn dnf_reaches_its_server_through_the_owner() {
     let lab = rocky("rpm_add tool 1; rpm_publish");
-    let packed = lab.hosts.run("a1", "cd /var/local && python3 -m tarfile -c /tmp/rpms.tar rpms && base64 /tmp/rpms.tar");
+    let packed =
+        lab.hosts.run("a1", "cd /var/local && python3 -m tarfile -c /tmp/rpms.tar rpms && base64 /tmp/rpms.tar");
     let unpack = format!(
         "base64 -d {} | tar -xC {}",
         lab.sandbox.write("rpms", &packed).display(),

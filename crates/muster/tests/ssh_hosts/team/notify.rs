@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_testkit::{
-    Certificate, HttpMock, MailSecurity, MailServer, Output, Received, Running, Sandbox, guide, scenarios, wait_for,
+    Certificate, HttpMock, Mail, MailSecurity, MailServer, Output, Received, Running, Sandbox, guide, scenarios,
+    wait_for,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -14,7 +15,7 @@ use crate::lab::{Lab, PATIENCE, assert_says};
 
 const ANY_PORT: &str = "127.0.0.1:0";
 
-/// Accepts all requests, except for the path `/gone`.
+/// Accepts all requests, except for the path `/gone`, and bodies with the word `unwelcome`. Has no check at `/unchecked`.
 struct WebServer {
     mock: HttpMock,
     requests: Arc<Mutex<Vec<Received>>>,
@@ -26,7 +27,12 @@ impl WebServer {
         let received = Arc::clone(&requests);
         let mock = HttpMock::start(ANY_PORT, move |request| {
             received.lock().push(request.clone());
-            (if request.path == "/gone" { 404 } else { 200 }, Vec::new())
+            match request.path.as_str() {
+                "/gone" => (404, Vec::new()),
+                "/unchecked" => (200, b"OK (not found)".to_vec()),
+                _ if String::from_utf8_lossy(&request.body).contains("unwelcome") => (400, Vec::new()),
+                _ => (200, Vec::new()),
+            }
         });
         Self { mock, requests }
     }
@@ -120,8 +126,9 @@ fn targets_are_set_changed_and_removed() {
     lab.muster("plan --detailed-exitcode").success();
     web.wait_more("/ping", 3);
     assert_says(&lab.muster("notify test").exits(3), &["sent", "the webhook answered 404"]);
-    let [mail] = &second.mails()[..] else { panic!("{:?}", second.mails()) };
-    assert_eq!((mail.from.as_str(), mail.to.len(), first.mails().len()), ("lab@example.org", 2, 1));
+    let [one, other] = &second.mails()[..] else { panic!("{:?}", second.mails()) };
+    assert_eq!([&one.to, &other.to], [&["ada@example.org"], &["bob@example.org"]]);
+    assert_eq!((one.from.as_str(), first.mails().len()), ("lab@example.org", 1));
     assert_says(&lab.muster("status").success(), &["answered 404", "then run `muster notify test`"]);
 
     lab.describe("hosts: [a1]");
@@ -184,7 +191,8 @@ notify:
     assert_eq!(mail.subject, "lab: node/store-1: healthy: it is ready");
     lab.muster("status").success();
     wait_for("nothing left to send", PATIENCE, || {
-        (outbox(&lab) == serde_json::json!({"incidents": [], "unsent": []})).then_some(())
+        let outbox = outbox(&lab);
+        ["incidents", "unsent"].iter().all(|key| outbox[key] == serde_json::json!([])).then_some(())
     });
     controller.kill();
     assert_eq!((server.mails().len(), web.bodies("/hook").len()), (2, 2), "{:#?}", server.mails());
@@ -235,6 +243,61 @@ fn the_heartbeat_stops_when_another_computer_takes_the_cluster_over() {
 }
 
 #[test]
+#[ignore = "soak long"]
+fn neither_a_refused_message_nor_a_deferred_recipient_blocks_others() {
+    const MATTERMOST: &str = "/hooks/abcdefghijklmnopqrstuvwxyz";
+    let lab = Lab::new(1);
+    let (server, web) = (MailServer::start(ANY_PORT), WebServer::start());
+    let describe = |first_recipient: &str, check: &str| {
+        let (mail, url) = (server.url(), web.mock.url());
+        let notify = format!(
+            "notify: {{ mail: {{ to: [{first_recipient}, unknown@lab, ada@lab], server: '{mail}' }}, \
+             webhooks: '{url}{MATTERMOST}', heartbeat: '{url}/{check}' }}"
+        );
+        lab.describe_with(&notify, "", "hosts: [a1]");
+        lab.muster("up").success();
+    };
+    let lose_disk =
+        |name: &str| lab.hosts.run("a1", &format!("echo 'LABEL={name} /srv/{name} ext4 nofail' >>/etc/fstab"));
+    let received = |count| -> Vec<String> {
+        let line = |mail: Mail| format!("{} {}", mail.to[0], mail.subject.contains("unwelcome"));
+        server.wait_mails(count).into_iter().map(line).collect()
+    };
+    describe("later@lab", "unchecked");
+    let controller = serve(&lab, &[]);
+    lose_disk("unwelcome");
+    web.wait_more(MATTERMOST, 1);
+    lose_disk("archive");
+    assert_eq!(received(2), ["ada@lab true", "ada@lab false"]);
+    wait_for("the second post", PATIENCE, || (web.bodies(MATTERMOST).len() >= 2).then_some(()));
+    let [_, accepted] = &web.bodies(MATTERMOST)[..] else { panic!("{:?}", web.bodies(MATTERMOST)) };
+    assert!(accepted.starts_with("{\"text\":\"```") && accepted.contains("archive"), "{accepted}");
+    wait_condition(&lab, "file", "notify.webhook-1", "healthy");
+    assert_says(&lab.muster("status"), &["for later@lab", "for unknown@lab", "has no check"]);
+
+    // A corrected address gets what it lacks, and the others get nothing twice.
+    controller.kill();
+    let controller = serve(&lab, &[]);
+    describe("bob@lab", "ping");
+    assert_eq!(received(4)[2..], ["bob@lab true", "bob@lab false"]);
+
+    // The heartbeat stops while a message is overdue.
+    controller.kill();
+    let mut stored = outbox(&lab);
+    stored["unsent"][0]["served"] = serde_json::json!([]);
+    stored["unsent"][0]["events"][0]["at"] = "2020-01-01T00:00:00Z".into();
+    lab.sandbox.documents().put_json("clusters/lab/notify-outbox", &stored).unwrap();
+    let mut server = server;
+    server.stop();
+    let (beats, controller) = (web.bodies("/ping").len(), serve(&lab, &[]));
+    let attempts = || controller.stderr().matches("notify.mail has failed: for bob@lab").count();
+    wait_for("three attempts", PATIENCE, || (attempts() >= 3).then_some(()));
+    assert_eq!(web.bodies("/ping").len(), beats);
+    server.restart();
+    wait_for("the next heartbeat", PATIENCE, || (web.bodies("/ping").len() > beats).then_some(()));
+}
+
+#[test]
 fn a_password_is_sent_only_with_verified_tls() {
     let (certificate, unknown) = (Certificate::new(), Certificate::new());
     let mut lab = Lab::new(1);
@@ -271,7 +334,7 @@ fn a_password_is_sent_only_with_verified_tls() {
 
     // Neither an unknown certificate nor an unknown recipient keeps a mail without a password from the others.
     let (output, server) = test("smtp", MailSecurity::StartTls(&unknown), "to: [unknown@example.org, ada@example.org]");
-    assert_says(&output.exits(1), &["only some recipients", "(550)"]);
+    assert_says(&output.exits(1), &["for unknown@example.org", "(550)"]);
     let [mail] = &server.mails()[..] else { panic!("{:?}", server.mails()) };
     assert!(mail.is_encrypted && mail.to == ["ada@example.org"], "{mail:?}");
 }

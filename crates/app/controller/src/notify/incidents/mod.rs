@@ -1,4 +1,4 @@
-//! Groups the conditions of a cluster into failures, so that each gives one message, and one when it ends. Pure.
+//! Groups the conditions of a cluster into failures, so that each gives one message, one each week, and one when it ends. Pure.
 
 #[cfg(test)]
 mod tests;
@@ -17,6 +17,9 @@ const SETTLE: SignedDuration = SignedDuration::from_secs(10);
 /// The effects of a failure appear within this time, and end within it after a repair: health checks run at least every five
 /// minutes.
 const FOLLOW: SignedDuration = SignedDuration::from_mins(6);
+/// A failure that returns within this time after its reported end comes and goes. It then ends after as long a time without it.
+const CALM: SignedDuration = SignedDuration::from_hours(1);
+const REMINDER: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// What the controller knows about a cluster.
 #[derive(Clone, Copy)]
@@ -33,9 +36,15 @@ pub(crate) struct Seen<'a> {
     pub(crate) watched_since: Timestamp,
 }
 
-/// The failures that were reported, and whose ends were not.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Incidents(Vec<Incident>);
+pub(crate) struct Incidents {
+    /// The failures that were reported, and whose ends were not.
+    #[serde(rename = "incidents")]
+    open: Vec<Incident>,
+    /// The resources whose recovery was reported within `CALM`, each with that time.
+    #[serde(default)]
+    recovered: BTreeMap<String, Timestamp>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Incident {
@@ -49,12 +58,17 @@ struct Incident {
     ended_at: Option<Timestamp>,
     /// A warning that remained after a failure. Its end is not reported.
     is_quiet: bool,
+    #[serde(default)]
+    comes_and_goes: bool,
+    /// The time of the last message about it, from the observation that has added it.
+    #[serde(default)]
+    reported_at: Option<Timestamp>,
 }
 
 impl Incidents {
     /// Returns the changes for one message, causes first. The same observation gives nothing a second time.
     pub(crate) fn advance(&mut self, seen: Seen<'_>) -> Vec<EventBody> {
-        for incident in &mut self.0 {
+        for incident in &mut self.open {
             match seen.find(&incident.cause) {
                 Some(now) if now.needs_attention() => incident.ended_at = None,
                 None if seen.may_hide(&incident.cause) => {}
@@ -66,8 +80,10 @@ impl Incidents {
                 ended_at.is_none_or(|end| seen.at.duration_since(end).abs() < FOLLOW)
             });
         }
+        self.recovered.retain(|_, at| seen.at.duration_since(*at).abs() < CALM);
         let mut changes = self.begin(seen);
         changes.extend(self.end(seen));
+        changes.extend(self.remind(seen));
         changes
     }
 
@@ -82,24 +98,29 @@ impl Incidents {
         let mut changes = Vec::new();
         for problem in new {
             let is_down = seen.is_down(problem);
-            let known = self.0.iter().position(|incident| incident.cause.key() == problem.key());
-            let previous = known.map_or(HealthState::Healthy, |known| self.0[known].cause.state);
+            let known = self.open.iter().position(|incident| incident.cause.key() == problem.key());
+            let previous = known.map_or(HealthState::Healthy, |known| self.open[known].cause.state);
+            let mut reported = problem.clone();
             if !self.add_effect(problem, seen) {
                 // A node that has only just gone down is reported too, since it may be the cause of the others.
                 if !is_down && !seen.has_lasted(problem) {
                     continue;
                 }
-                let effects = known.map(|known| self.0.remove(known).effects).unwrap_or_default();
-                self.0.push(Incident { is_down, effects, ..Incident::new(problem) });
+                let effects = known.map(|known| self.open.remove(known).effects).unwrap_or_default();
+                let comes_and_goes = self.recovered.contains_key(&problem.resource());
+                if comes_and_goes {
+                    reported.cause.push_str("; this has returned, so its end is reported after an hour without it");
+                }
+                self.open.push(Incident { is_down, effects, comes_and_goes, ..Incident::new(problem) });
             }
-            changes.push(change(problem.clone(), previous));
+            changes.push(change(reported, previous));
         }
         changes
     }
 
     /// Whether it was not reported, or has become worse.
     fn is_new(&self, problem: &Condition, seen: Seen<'_>) -> bool {
-        self.0.iter().find(|incident| incident.cause.key() == problem.key()).is_none_or(|known| {
+        self.open.iter().find(|incident| incident.cause.key() == problem.key()).is_none_or(|known| {
             (seen.is_down(problem) && !known.is_down) || (problem.is_outage() && !known.cause.is_outage())
         })
     }
@@ -107,7 +128,7 @@ impl Incidents {
     /// Adds the problem to all failures that explain it. Returns whether there is one.
     fn add_effect(&mut self, problem: &Condition, seen: Seen<'_>) -> bool {
         let mut is_explained = false;
-        for incident in self.0.iter_mut().filter(|incident| incident.explains(problem, seen)) {
+        for incident in self.open.iter_mut().filter(|incident| incident.explains(problem, seen)) {
             incident.effects.insert(problem.resource(), None);
             is_explained = true;
         }
@@ -116,16 +137,17 @@ impl Incidents {
 
     fn end(&mut self, seen: Seen<'_>) -> Vec<EventBody> {
         let (mut ended, mut remaining) = (Vec::new(), Vec::new());
-        while let Some(position) = self.0.iter().position(|incident| self.is_over(incident, seen)) {
-            let Incident { cause, effects, is_quiet, .. } = self.0.remove(position);
+        while let Some(position) = self.open.iter().position(|incident| self.is_over(incident, seen)) {
+            let Incident { cause, effects, is_quiet, .. } = self.open.remove(position);
             if !is_quiet {
                 let now = seen.find(&cause).cloned().unwrap_or_else(|| health_record::ended(&cause));
                 ended.push(change(now, cause.state));
+                self.recovered.insert(cause.resource(), seen.at);
             }
             for problem in seen.problems().filter(|problem| effects.contains_key(&problem.resource())) {
-                if !self.0.iter().any(|other| other.includes(problem)) {
+                if !self.open.iter().any(|other| other.includes(problem)) {
                     remaining.push(change(problem.clone(), problem.state));
-                    self.0.push(Incident { is_quiet: !problem.is_outage(), ..Incident::new(problem) });
+                    self.open.push(Incident { is_quiet: !problem.is_outage(), ..Incident::new(problem) });
                 }
             }
         }
@@ -133,21 +155,52 @@ impl Incidents {
         ended
     }
 
-    /// Waits for the effects too, unless they belong to a failure that continues.
+    /// Once a failure has had no message for a week, repeats all that last, so that they share their reminders.
+    fn remind(&mut self, seen: Seen<'_>) -> Vec<EventBody> {
+        let present = |incident: &Incident| seen.find(&incident.cause).filter(|now| now.needs_attention());
+        let mut is_due = false;
+        for incident in &mut self.open {
+            let reported_at = *incident.reported_at.get_or_insert(seen.at);
+            is_due |= seen.at.duration_since(reported_at).abs() >= REMINDER && present(incident).is_some();
+        }
+        let mut reminders = Vec::new();
+        for incident in self.open.iter_mut().filter(|_| is_due) {
+            let Some(now) = present(incident) else { continue };
+            (incident.reported_at, incident.is_quiet) = (Some(seen.at), false);
+            let since = now.since.unwrap_or(seen.at).strftime("%Y-%m-%d");
+            let cause = format!("still, since {since}: {}", now.cause);
+            reminders.push(change(Condition { cause, ..now.clone() }, now.state));
+        }
+        reminders
+    }
+
+    /// Only the return of a node is reported at once, when its effects have ended or belong to a failure that continues. Other
+    /// problems, such as a disk that is nearly full, often return within minutes.
     fn is_over(&self, incident: &Incident, seen: Seen<'_>) -> bool {
         let Some(passed) = incident.ended_at.map(|end| seen.at.duration_since(end).abs()) else { return false };
         let is_awaited = |problem: &Condition| {
             problem.is_outage()
                 && incident.includes(problem)
-                && !self.0.iter().any(|other| other.ended_at.is_none() && other.includes(problem))
+                && !self.open.iter().any(|other| other.ended_at.is_none() && other.includes(problem))
         };
-        passed >= FOLLOW || (passed >= SETTLE && !seen.problems().any(is_awaited))
+        if incident.comes_and_goes {
+            return passed >= CALM;
+        }
+        passed >= FOLLOW || (incident.is_down && passed >= SETTLE && !seen.problems().any(is_awaited))
     }
 }
 
 impl Incident {
     fn new(cause: &Condition) -> Self {
-        Self { cause: cause.clone(), is_down: false, effects: BTreeMap::new(), ended_at: None, is_quiet: false }
+        Self {
+            cause: cause.clone(),
+            is_down: false,
+            effects: BTreeMap::new(),
+            ended_at: None,
+            is_quiet: false,
+            comes_and_goes: false,
+            reported_at: None,
+        }
     }
 
     fn includes(&self, problem: &Condition) -> bool {

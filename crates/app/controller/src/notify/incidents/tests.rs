@@ -54,6 +54,7 @@ impl Timeline {
 
 const NONE: [&str; 0] = [];
 const LONG: usize = 100;
+const HOUR: usize = 240;
 
 #[test]
 fn a_dead_host_with_its_clients_gives_one_message_and_one_at_its_end() {
@@ -70,6 +71,7 @@ fn a_dead_host_with_its_clients_gives_one_message_and_one_at_its_end() {
     timeline.set("node/web-1=healthy node/web-2=healthy");
     assert_eq!(timeline.messages(4), ["node/nas-1=healthy service/db=warning"]);
     assert_eq!(timeline.set("service/db=healthy").messages(LONG), NONE);
+    assert_eq!(timeline.messages(HOUR), NONE);
     assert_eq!(timeline.incidents, Incidents::default());
 }
 
@@ -101,7 +103,7 @@ fn an_effect_that_outlasts_its_cause_is_a_failure_of_its_own() {
     assert_eq!(timeline.set("node/a-1=down").messages(2), ["node/a-1=failed"]);
     assert_eq!(timeline.set("service/db=failed").messages(2), NONE);
     assert_eq!(timeline.set("node/a-1=healthy").messages(LONG), ["node/a-1=healthy service/db=failed"]);
-    assert_eq!(timeline.set("service/db=gone").messages(2), ["service/db=inactive"]);
+    assert_eq!(timeline.set("service/db=gone").messages(LONG), ["service/db=inactive"]);
 }
 
 #[test]
@@ -125,4 +127,47 @@ fn neither_a_silent_node_nor_a_pause_of_the_controller_repeats_a_message() {
     assert_eq!(timeline.set("node/b-1=failed").messages(4), NONE);
     timeline.set("node/a-1=healthy node/b-1=healthy host/a-1=warning");
     assert_eq!(timeline.messages(LONG), ["node/a-1=healthy"]);
+}
+
+#[test]
+fn a_fault_that_comes_and_goes_gives_one_message() {
+    let mut timeline = Timeline::default();
+    assert_eq!(timeline.set("disk/root@a-1=warning").messages(2), ["disk/root@a-1=warning"]);
+    for _ in 0..10 {
+        assert_eq!(timeline.set("disk/root@a-1=healthy").messages(20), NONE);
+        assert_eq!(timeline.set("disk/root@a-1=warning").messages(2), NONE);
+    }
+    assert_eq!(timeline.set("disk/root@a-1=healthy").messages(LONG), ["disk/root@a-1=healthy"]);
+}
+
+#[test]
+fn a_fault_that_returns_after_its_reported_end_ends_after_an_hour_without_it() {
+    let mut timeline = Timeline::default();
+    assert_eq!(timeline.set("node/a-1=down").messages(2), ["node/a-1=failed"]);
+    assert_eq!(timeline.set("node/a-1=healthy").messages(2), ["node/a-1=healthy"]);
+    assert_eq!(timeline.set("node/a-1=down").messages(2), ["node/a-1=failed"]);
+    for _ in 0..10 {
+        assert_eq!(timeline.set("node/a-1=healthy").messages(LONG), NONE);
+        assert_eq!(timeline.set("node/a-1=down").messages(2), NONE);
+    }
+    assert_eq!(timeline.set("node/a-1=healthy").messages(LONG), NONE);
+    assert_eq!(timeline.set("node/b-1=failed").messages(2), ["node/b-1=failed"]);
+    assert_eq!(timeline.messages(HOUR), ["node/a-1=healthy"]);
+}
+
+#[test]
+fn lasting_faults_share_one_reminder_each_week() {
+    let mut timeline = Timeline::default();
+    let after_days = |timeline: &mut Timeline, days: i64| {
+        timeline.at += SignedDuration::from_hours(24 * days);
+        timeline.messages(2)
+    };
+    assert_eq!(timeline.set("backup/homes=warning").messages(2), ["backup/homes=warning"]);
+    assert_eq!(after_days(&mut timeline, 3), NONE);
+    assert_eq!(timeline.set("disk/root@a-1=warning").messages(2), ["disk/root@a-1=warning"]);
+    assert_eq!(after_days(&mut timeline, 3), NONE);
+    assert_eq!(after_days(&mut timeline, 1), ["backup/homes=warning disk/root@a-1=warning"]);
+    assert_eq!(after_days(&mut timeline, 6), NONE);
+    assert_eq!(timeline.set("backup/homes=healthy").messages(LONG), ["backup/homes=healthy"]);
+    assert_eq!(after_days(&mut timeline, 1), ["disk/root@a-1=warning"]);
 }
