@@ -246,28 +246,28 @@ fn the_heartbeat_stops_when_another_computer_takes_the_cluster_over() {
 #[ignore = "soak long"]
 fn neither_a_refused_message_nor_a_deferred_recipient_blocks_others() {
     const MATTERMOST: &str = "/hooks/abcdefghijklmnopqrstuvwxyz";
-    let lab = Lab::new(1);
-    let (server, web) = (MailServer::start(ANY_PORT), WebServer::start());
+    let lab = Lab::used(1);
+    let (mut server, web) = (MailServer::start(ANY_PORT), WebServer::start());
+    let (mail, url) = (server.url(), web.mock.url());
     let describe = |first_recipient: &str, check: &str| {
-        let (mail, url) = (server.url(), web.mock.url());
         let notify = format!(
             "notify: {{ mail: {{ to: [{first_recipient}, unknown@lab, ada@lab], server: '{mail}' }}, \
-             webhooks: '{url}{MATTERMOST}', heartbeat: '{url}/{check}' }}"
+             webhooks: '{url}{MATTERMOST}', heartbeat: '{url}/{check}' }}\nsecrets: {{ sudo: {{ command: echo {} }} }}",
+            lab.hosts.password()
         );
-        lab.describe_with(&notify, "", "hosts: [a1]");
-        lab.muster("up").success();
+        lab.describe_with(&notify, "sudo_password: sudo", "hosts: [a1]");
+        lab.muster("up --yes").success();
     };
-    let lose_disk =
-        |name: &str| lab.hosts.run("a1", &format!("echo 'LABEL={name} /srv/{name} ext4 nofail' >>/etc/fstab"));
+    let fail = |unit: &str| lab.hosts.host("a1").console(&format!("systemd-run --unit={unit} false")).success();
     let received = |count| -> Vec<String> {
         let line = |mail: Mail| format!("{} {}", mail.to[0], mail.subject.contains("unwelcome"));
         server.wait_mails(count).into_iter().map(line).collect()
     };
     describe("later@lab", "unchecked");
     let controller = serve(&lab, &[]);
-    lose_disk("unwelcome");
+    fail("unwelcome");
     web.wait_more(MATTERMOST, 1);
-    lose_disk("archive");
+    fail("archive");
     assert_eq!(received(2), ["ada@lab true", "ada@lab false"]);
     wait_for("the second post", PATIENCE, || (web.bodies(MATTERMOST).len() >= 2).then_some(()));
     let [_, accepted] = &web.bodies(MATTERMOST)[..] else { panic!("{:?}", web.bodies(MATTERMOST)) };
@@ -287,7 +287,6 @@ fn neither_a_refused_message_nor_a_deferred_recipient_blocks_others() {
     stored["unsent"][0]["served"] = serde_json::json!([]);
     stored["unsent"][0]["events"][0]["at"] = "2020-01-01T00:00:00Z".into();
     lab.sandbox.documents().put_json("clusters/lab/notify-outbox", &stored).unwrap();
-    let mut server = server;
     server.stop();
     let (beats, controller) = (web.bodies("/ping").len(), serve(&lab, &[]));
     let attempts = || controller.stderr().matches("notify.mail has failed: for bob@lab").count();
