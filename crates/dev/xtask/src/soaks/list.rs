@@ -1,62 +1,7 @@
 //! Lists the soaks, each with its method, its sources and what it runs.
 
+use super::sources::{CONTROLLER, DATA, EC2, EDITS, HOSTS, METAL, PROGRAM, RECIPES, SANDBOX, TASKS, VMS};
 use super::{Soak, Tests, Work};
-
-// Sources that several soaks share.
-const PROGRAM: &[&str] = &[
-    "crates/muster/src",
-    "crates/app/common",
-    "crates/app/cluster",
-    "crates/app/operations",
-    "crates/services/compile",
-    "crates/services/engine",
-    "crates/services/agent",
-    "crates/core/plan",
-    "crates/core/spec",
-    "crates/core/cloudinit",
-    "crates/core/recipe",
-    "crates/adapters/pki",
-    "crates/clients/transport",
-    "crates/console",
-];
-const SANDBOX: &[&str] = &["crates/adapters/providers/local", "crates/adapters/supervisor", "crates/adapters/images"];
-const VMS: &[&str] = &["crates/adapters/providers/qemu", "crates/adapters/supervisor", "crates/adapters/images"];
-const HOSTS: &[&str] = &["crates/adapters/providers/ssh", "crates/clients/ssh", "crates/muster/tests/ssh_hosts"];
-const METAL: &[&str] = &[
-    "crates/adapters/providers/metal",
-    "crates/adapters/images",
-    "crates/clients/bmc",
-    "crates/clients/netboot",
-    "crates/muster/tests/metal",
-];
-const EC2: &[&str] = &[
-    "crates/adapters/providers/ec2",
-    "crates/clients/aws",
-    "crates/clients/cloud",
-    "crates/dev/cloud-sim",
-    "crates/muster/tests/ec2",
-];
-const CONTROLLER: &[&str] = &[
-    "crates/app/controller",
-    "crates/app/remote",
-    "crates/services/server",
-    "crates/adapters/store",
-    "crates/clients/sql",
-    "crates/clients/http-api",
-];
-const EDITS: &[&str] = &[
-    "crates/muster/tests/edits",
-    "crates/core/failover",
-    "crates/core/gossip",
-    "crates/core/inventory",
-    "crates/adapters/wireguard",
-];
-const RECIPES: &[&str] =
-    &["recipes", "crates/app/authoring", "crates/muster/tests/recipes", "crates/muster/tests/recipes.rs"];
-const TASKS: &[&str] =
-    &["crates/core/queue", "crates/adapters/queue", "crates/adapters/executor", "crates/services/worker"];
-const DATA: &[&str] =
-    &["crates/app/copy", "crates/clients/storage", "crates/adapters/distribution", "crates/muster/tests/data"];
 
 pub const SOAKS: &[Soak] = &[
     Soak {

@@ -4,6 +4,7 @@ mod list;
 pub mod marked;
 pub mod page;
 pub mod record;
+mod sources;
 pub mod stale;
 
 pub use list::SOAKS;
