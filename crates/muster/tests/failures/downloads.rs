@@ -119,7 +119,10 @@ fn a_download_that_does_not_fit_on_the_node_leaves_no_file() {
 fn a_download_in_the_place_of_a_node_leaves_no_process_and_no_file() {
     let node = SmallNode::new();
     let server = Server::new();
-    let has_ended = |mut client: TcpStream| client.read(&mut [0]).is_ok_and(|length| length == 0);
+    // A client that ends before it has read the answer resets its connection.
+    let has_ended = |mut client: TcpStream| {
+        client.read(&mut [0]).map_or_else(|error| error.kind() == std::io::ErrorKind::ConnectionReset, |read| read == 0)
+    };
 
     let up = node.start_up(&server.entry(b"all", "timeout: 2s"));
     let client = server.answer(b"");

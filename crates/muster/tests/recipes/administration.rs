@@ -235,7 +235,11 @@ fn the_baseline_combines_with_every_role_of_every_recipe() {
 
         let groups = references.iter().map(|role| {
             let group = role.rsplit('/').next().unwrap();
-            format!("  {group}: {{ recipe: [{}, baseline], image: debian-12 }}", with_required_roles(role))
+            let files = if name == "compose" { "/srv/shop/compose.yaml: 'services: {}'" } else { "" };
+            format!(
+                "  {group}: {{ recipe: [{}, baseline], image: debian-12, files: {{ {files} }} }}",
+                with_required_roles(role)
+            )
         });
         let groups = groups.collect::<Vec<_>>().join("\n");
         let file = format!("cluster: demo\nvars: {{ {} }}\ngroups:\n{groups}\n", required_variables(name));
